@@ -14,6 +14,8 @@
 //!
 //! If a step of a transaction fails or is lost, the transaction is *spoiled*: it cannot commit.
 //!
+//! Nothing is printed or published before the data directory is synced: see [`output`].
+//!
 //! Responses go to standard output. Errors and notes go to standard error, except at a prompt in
 //! text format. Ctrl-C stops the running command and leaves the cluster consistent: the prompt
 //! returns, and a script ends. The commands themselves are in [`command`](crate::command).
@@ -46,7 +48,6 @@ mod watch;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
-use kvsim_sim::api::Error;
 use kvsim_sim::history::Verdict;
 
 use self::complete::KnownNames;
@@ -71,7 +72,6 @@ use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_line, parse_typed};
 use crate::session::progress::NoProgress;
 use crate::session::save::SaveTarget;
-use crate::session::simulation::Simulation;
 pub use crate::session::simulation::SimulationOptions;
 
 /// The state that lasts from one line to the next.
@@ -104,7 +104,9 @@ impl Repl {
         driver: &mut dyn Driver,
     ) -> io::Result<Flow> {
         for input in statements {
-            self.poll_sync_timer(driver)?;
+            if let Some(why) = self.console.output.sync_failure() {
+                return Err(io::Error::other(why));
+            }
             if driver.bails() {
                 break;
             }
@@ -228,7 +230,7 @@ impl Repl {
         Ok(())
     }
 
-    /// Runs a line that a person has typed, then syncs the data directory.
+    /// Runs a line that a person has typed.
     fn run_typed(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
         self.console.interrupt.set(false);
         let flow = self.run_statements(parse_typed(line), driver)?;
@@ -242,8 +244,6 @@ impl Repl {
         {
             self.lose_input(LostStep::from_line(&String::from_utf8_lossy(line), None));
         }
-
-        self.sync_with(Simulation::sync, driver)?;
         Ok(flow)
     }
 
@@ -352,6 +352,10 @@ impl Repl {
             self.console.output.notice(line);
         }
 
+        // Any other error may be a mere effect of a failed sync.
+        if let Some(why) = self.console.output.sync_failure() {
+            return Err(ReplError::NotSynced(why.to_owned()));
+        }
         // The session's own error takes precedence over those of closing and saving.
         let status = match status {
             Err(ReplError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
@@ -465,24 +469,6 @@ impl Repl {
             "type `again` to start over"
         };
         self.console.output.note(&format!("a step has failed, so {name} cannot commit; {remedy}"));
-    }
-
-    fn poll_sync_timer(&mut self, driver: &mut dyn Driver) -> io::Result<()> {
-        self.sync_with(Simulation::poll_sync_timer, driver)
-    }
-
-    /// Calls `sync` on a simulated cluster, and prints its error, which belongs to no command.
-    fn sync_with(
-        &mut self,
-        sync: fn(&mut Simulation) -> Result<(), Error>,
-        driver: &mut dyn Driver,
-    ) -> io::Result<()> {
-        if let Some(simulation) = self.session.simulation()
-            && let Err(error) = sync(simulation)
-        {
-            driver.show_unrelated(&mut self.console.output, None, &Err(error.into()))?;
-        }
-        Ok(())
     }
 }
 

@@ -30,6 +30,7 @@ pub use self::interrupt::CtrlC;
 use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
+pub use self::tracked_disk::TrackedDisk;
 use crate::command::grammar::{
     ArgKind, FaultCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
     TransactionCommand,

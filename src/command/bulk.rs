@@ -289,6 +289,8 @@ pub(super) fn dump(
         file.write_all(line).map_err(write_error)
     })?;
 
+    // The dump must not outlive the writes that it shows.
+    backend.sync()?;
     // Fsync before renaming, or a power loss could leave a partial dump at `path`.
     let file = file.into_inner().map_err(|error| write_error(error.into_error()))?;
     file.as_file().sync_all().map_err(write_error)?;

@@ -544,7 +544,7 @@ fn configure(cluster: &mut Cluster, change: &Override) -> Result<Response, Comma
     let mut report = SettingChange::new(change.setting, &old, &new);
 
     let levels = new.levels;
-    report.effects = cluster.session().configure(new)?;
+    report.effects = cluster.session().configure(new);
     if levels != old.levels {
         report.effects.notes.extend(unreachable_level(cluster, levels));
     }

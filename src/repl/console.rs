@@ -13,7 +13,7 @@ use super::complete::UsedKeys;
 use super::driver::Driver;
 use super::{Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark, watch};
 use crate::command::grammar::{
-    BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand,
+    BulkCommand, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
 };
 use crate::command::numbers::timespan;
 use crate::command::{
@@ -71,6 +71,9 @@ impl Console {
     /// Prints to `output` from now on. Returns the previous printer.
     pub fn set_output(&mut self, mut output: Printer) -> Printer {
         output.interrupt = self.interrupt.clone();
+        if let Some(disk) = self.output.disk() {
+            output.sync_before_output(disk);
+        }
         std::mem::replace(&mut self.output, output)
     }
 
@@ -94,11 +97,11 @@ impl Console {
             self.track_keys(parsed);
         }
 
-        // Buffer the output of simulated requests while more input is waiting. Any other command
-        // may be slow, so flush before it.
-        let may_buffer = driver.has_next()
+        // Quick commands share a write and a sync. Any other command may be slow, so flush before
+        // it. A refused statement does not run at all.
+        let may_buffer = driver.may_buffer()
             && session.simulation().is_some()
-            && input.command().is_some_and(is_single_request);
+            && input.command().is_none_or(is_quick);
         if may_buffer {
             self.output.start_buffering();
         } else {
@@ -373,11 +376,21 @@ fn ask(driver: &mut dyn Driver, question: &str) -> bool {
     driver.editor().is_some_and(|editor| editor.confirm(question))
 }
 
-fn is_single_request(command: &Command) -> bool {
-    let Command::Data(command) = command else { return false };
-    !matches!(
+/// Returns true if the time that a simulated command takes depends only on what was typed, and not
+/// on the amount of data.
+fn is_quick(command: &Command) -> bool {
+    matches!(
         command,
-        DataCommand::PutMany { .. } | DataCommand::GetMany { .. } | DataCommand::DeleteMany { .. }
+        Command::Data(_)
+            | Command::Transaction(_)
+            | Command::Inspect(InspectCommand::Where { .. } | InspectCommand::Leader)
+            | Command::Simulator(
+                SimulatorCommand::Clock
+                    | SimulatorCommand::Explain { .. }
+                    | SimulatorCommand::Events { .. }
+                    | SimulatorCommand::Cache { .. }
+                    | SimulatorCommand::ShowSettings { .. }
+            )
     )
 }
 

@@ -64,8 +64,8 @@ pub trait Driver {
         None
     }
 
-    /// Returns true if more input is waiting, so that output may be buffered.
-    fn has_next(&self) -> bool {
+    /// Returns true if output may be buffered, because the driver flushes it before it waits.
+    fn may_buffer(&self) -> bool {
         false
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::LockedDir;
@@ -46,7 +47,9 @@ pub fn simulated(
         Some(path) => {
             let timeout = if options.is_shell_command() { LOCK_WAIT } else { Duration::ZERO };
             let lock = lock(path, timeout).map_err(Error::from)?;
-            Some(DataDir::new(path, lock).map_err(Error::from)?)
+            let data_dir = DataDir::new(path, lock);
+            output.sync_before_output(Arc::clone(&data_dir.disk));
+            Some(data_dir)
         }
         None => None,
     };

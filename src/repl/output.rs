@@ -1,18 +1,28 @@
 //! Prints responses, errors, notes and progress bars, as text or JSON.
+//!
+//! In a session on a data directory, both streams fsync the directory before each write. So
+//! whatever has been printed survives a power cut. A script buffers its output, and its commands
+//! then share one sync.
+
+mod synced;
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
+use std::mem;
+use std::sync::Arc;
 
 use anstream::stream::{AsLockedWrite, RawStream};
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::ProgressBar;
+use kvsim_core::storage::disk::Disk;
 
+use self::synced::SyncedStream;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, TimeBase, json, text, tip};
 use crate::command::{CommandError, CommandResult, Milestone, Response, escape, progress_bar};
-use crate::session::CtrlC;
+use crate::session::{CtrlC, TrackedDisk};
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -32,10 +42,13 @@ pub struct Printer {
     pub(crate) time_base: TimeBase,
     pub(super) answers: Box<dyn Write>,
     answer_style: TextStyle,
-    /// The pending responses, while [buffering](Printer::start_buffering).
-    buffer: Option<Vec<u8>>,
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
+    /// True from [`Printer::start_buffering`] until the next flush.
+    is_buffering: bool,
+    buffer: OutputBuffer,
+    /// The data directory that both streams sync.
+    disk: Option<Arc<TrackedDisk>>,
     /// False if progress is not shown, although standard error may be a terminal.
     shows_progress: bool,
     progress: Option<ProgressBar>,
@@ -44,6 +57,29 @@ pub struct Printer {
     pub(crate) interrupt: CtrlC,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
+}
+
+/// The pending output of both streams, in its order, because they may share a destination.
+#[derive(Default)]
+struct OutputBuffer {
+    parts: Vec<(Stream, Vec<u8>)>,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stream {
+    Answers,
+    Notes,
+}
+
+impl OutputBuffer {
+    fn push(&mut self, stream: Stream, bytes: &[u8]) {
+        self.bytes += bytes.len();
+        match self.parts.last_mut() {
+            Some((last_stream, part)) if *last_stream == stream => part.extend_from_slice(bytes),
+            _ => self.parts.push((stream, bytes.to_vec())),
+        }
+    }
 }
 
 impl Printer {
@@ -66,9 +102,11 @@ impl Printer {
             time_base: TimeBase::Virtual,
             answers,
             answer_style: style,
-            buffer: None,
             notes,
             note_style: style,
+            is_buffering: false,
+            buffer: OutputBuffer::default(),
+            disk: None,
             shows_progress: true,
             progress: None,
             spinner: None,
@@ -88,24 +126,58 @@ impl Printer {
         with_current_width(self.answer_style)
     }
 
-    /// Buffers subsequent responses to save system calls, unless they go to a terminal.
-    ///
-    /// A note or a full buffer flushes them. The caller must [flush](Printer::flush) before it
-    /// waits for anything.
-    pub(super) fn start_buffering(&mut self) {
-        if !self.answer_style.terminal {
-            self.buffer.get_or_insert_default();
+    /// Makes both streams fsync the dirty files of `disk` before each write.
+    pub(super) fn sync_before_output(&mut self, disk: Arc<TrackedDisk>) {
+        for stream in [&mut self.answers, &mut self.notes] {
+            let inner = mem::replace(stream, Box::new(io::sink()));
+            *stream = Box::new(SyncedStream { disk: Arc::clone(&disk), inner });
+        }
+        self.disk = Some(disk);
+    }
+
+    /// Returns the disk of [`Printer::sync_before_output`].
+    pub(super) fn disk(&self) -> Option<Arc<TrackedDisk>> {
+        self.disk.clone()
+    }
+
+    /// Fsyncs that disk, for output that takes another way than the two streams.
+    pub(super) fn sync_disk(&self) -> io::Result<()> {
+        match &self.disk {
+            Some(disk) => disk.sync_dirty_files(),
+            None => Ok(()),
         }
     }
 
-    /// Writes the buffered responses, and stops buffering.
+    /// Describes the fsync of that disk that has failed, if any. Nothing is printed after it.
+    pub(super) fn sync_failure(&self) -> Option<&str> {
+        self.disk.as_ref()?.sync_failure()
+    }
+
+    /// Buffers subsequent output to save system calls, unless the responses go to a terminal.
+    ///
+    /// A full buffer is flushed. The caller must [flush](Printer::flush) before it waits for
+    /// anything.
+    pub(super) fn start_buffering(&mut self) {
+        self.is_buffering = !self.answer_style.terminal;
+    }
+
+    /// Writes the buffered output, and stops buffering.
     pub(super) fn flush(&mut self) -> io::Result<()> {
-        let Some(buffer) = &self.buffer else { return Ok(()) };
-        // After an error the buffer stays, so the next call fails too.
-        self.answers.write_all(buffer)?;
-        self.answers.flush()?;
-        self.buffer = None;
-        Ok(())
+        self.is_buffering = false;
+        let mut result = Ok(());
+        for (stream, bytes) in mem::take(&mut self.buffer).parts {
+            if stream == Stream::Notes {
+                // A closed stream for notes does not end the session.
+                let _ = write_and_flush(&mut self.notes, &bytes);
+                continue;
+            }
+            result = result.and_then(|()| write_and_flush(&mut self.answers, &bytes));
+            // After an error the responses stay, so the next call fails too.
+            if result.is_err() {
+                self.buffer.push(stream, &bytes);
+            }
+        }
+        result
     }
 
     /// Prints a response. Flushes unless buffering, because another program may be waiting for it.
@@ -154,11 +226,9 @@ impl Printer {
     /// Writes or buffers a response. On a terminal, Ctrl-C truncates long output at a line
     /// boundary.
     fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        if let Some(buffer) = &mut self.buffer
-            && buffer.len() + bytes.len() <= PART_BYTES
-        {
-            buffer.extend_from_slice(bytes);
-            return Ok(());
+        if self.is_buffering {
+            self.buffer.push(Stream::Answers, bytes);
+            return if self.buffer.bytes < PART_BYTES { Ok(()) } else { self.flush() };
         }
 
         self.flush()?;
@@ -175,8 +245,7 @@ impl Printer {
                 bytes = &[];
             }
         }
-        self.answers.write_all(bytes)?;
-        self.answers.flush()
+        write_and_flush(&mut self.answers, bytes)
     }
 
     /// Prints a heading for one engine's output to the response stream.
@@ -331,12 +400,18 @@ impl Printer {
         self.notice(&format!("note: {text}"));
     }
 
-    /// Ignores errors: a closed stream for notes does not end the session.
+    /// Ignores errors. That of the response stream is returned by the next flush.
     fn write_note(&mut self, bytes: &[u8]) {
-        // Flush first to preserve ordering if both streams share a destination.
-        let _ = self.flush();
-        let _ = self.notes.write_all(bytes).and_then(|()| self.notes.flush());
+        self.buffer.push(Stream::Notes, bytes);
+        if !self.is_buffering || self.buffer.bytes >= PART_BYTES {
+            let _ = self.flush();
+        }
     }
+}
+
+fn write_and_flush(stream: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes)?;
+    stream.flush()
 }
 
 /// Prepares a stream for styled text. A Windows console prints escape codes literally until they
@@ -380,53 +455,8 @@ fn escape_fields(lines: &[u8]) -> String {
     lines.split(|byte| *byte == b'\n').map(escape_line).collect::<Vec<_>>().join("\n")
 }
 
-/// The size of the response buffer, and of the parts in which a terminal gets long output.
+/// The size of the output buffer, and of the parts in which a terminal gets long output.
 const PART_BYTES: usize = 64 << 10;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn terminal_output_is_never_buffered() {
-        for terminal in [true, false] {
-            let file = tempfile::NamedTempFile::new().unwrap();
-            let mut printer = Printer::to(
-                OutputFormat::Text,
-                Box::new(file.reopen().unwrap()),
-                Box::new(io::sink()),
-            );
-            printer.answer_style.terminal = terminal;
-            printer.start_buffering();
-            printer.write_answer(b"red").unwrap();
-            assert_eq!(std::fs::read(file.path()).unwrap() == b"red", terminal);
-        }
-    }
-
-    #[test]
-    fn interrupt_cuts_long_answer_on_terminal_only() {
-        let keys = Response::Keys {
-            keys: vec![b"apple".to_vec(); 50_000],
-            client_keys: 0,
-            notes: Vec::new(),
-        };
-        let print = |terminal, is_interrupted| {
-            let file = tempfile::NamedTempFile::new().unwrap();
-            let mut printer = Printer::to(
-                OutputFormat::Text,
-                Box::new(file.reopen().unwrap()),
-                Box::new(io::sink()),
-            );
-            printer.answer_style.terminal = terminal;
-            printer.interrupt.set(is_interrupted);
-            printer.answer("keys", &keys).unwrap();
-            std::fs::read_to_string(file.path()).unwrap()
-        };
-
-        let (whole, cut) = (print(true, false), print(true, true));
-        assert!(whole.starts_with(&cut));
-        assert!(cut.ends_with("apple\n"));
-        assert!(cut.len() < whole.len() / 2);
-        assert_eq!(print(false, true), print(false, false));
-    }
-}
+mod tests;

@@ -136,7 +136,6 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
 /// Runs the lines of a script. `outer` handles confirmations and evaluates the results.
 pub fn run(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
     let flow = run_lines(repl, script, outer);
-    repl.poll_sync_timer(outer)?;
     repl.console.output.flush()?;
     flow
 }
@@ -162,12 +161,7 @@ fn run_lines(
             }
             Err(error) => return Err(unreadable(&name, &error, number - 1)),
         };
-        let has_next = line.has_next;
         let text = line.bytes.as_slice();
-        // The next read may block, so nothing may stay in the buffer.
-        if !has_next {
-            repl.console.output.flush()?;
-        }
 
         // Comments become narration in the recording. They are collected up to the next command,
         // because a paragraph or a question takes several lines.
@@ -188,10 +182,14 @@ fn run_lines(
             }
         }
 
-        let mut driver = LineDriver { outer, access: &access, may_reset, number, has_next };
+        let mut driver = LineDriver { outer, access: &access, may_reset, number };
         let flow = repl.run_line(text, &mut driver)?;
         if flow != Flow::Continue || outer.bails() {
             return Ok(flow);
+        }
+        // The next read may block, so nothing may stay in the buffer.
+        if !line.has_next {
+            repl.console.output.flush()?;
         }
     }
     comments.narrate(repl, &access);
@@ -251,8 +249,6 @@ struct LineDriver<'a> {
     may_reset: bool,
     /// The line number.
     number: u64,
-    /// True if the next line can be read without blocking.
-    has_next: bool,
 }
 
 impl Driver for LineDriver<'_> {
@@ -301,8 +297,8 @@ impl Driver for LineDriver<'_> {
         Some(self.number)
     }
 
-    fn has_next(&self) -> bool {
-        self.has_next
+    fn may_buffer(&self) -> bool {
+        true
     }
 }
 

@@ -58,6 +58,8 @@ impl SessionStatus {
 pub enum ReplError {
     /// The cluster could not be opened or closed.
     Cluster(Error),
+    /// E121: an fsync of the data directory has failed, for this reason.
+    NotSynced(String),
     /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
     Members(String),
     /// E144: `kvsim ui` cannot listen on the port.
@@ -93,6 +95,15 @@ impl ReplError {
     pub(crate) fn diagnostic(&self) -> Diagnostic {
         match self {
             Self::Cluster(error) => Hints::PROMPT.diagnose(error),
+            Self::NotSynced(why) => {
+                let message = format!(
+                    "cannot sync the data directory ({why}), so the commands without an answer \
+                     may or may not have taken effect"
+                );
+                let diagnostic = Diagnostic::new(ErrorCode::WriteFailed, message);
+                Diagnostic { is_indeterminate: true, ..diagnostic }
+                    .hint("check the disk, then start kvsim again and read their keys")
+            }
             Self::Members(conflict) => {
                 Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
                     "omit the flag and use `addnode` or `removenode`, or start a new cluster with \

@@ -91,7 +91,7 @@ fn serve(
         repl.run_typed(line.as_bytes(), &mut panel)?;
         panel.speed = 1.0;
     }
-    page.publish(repl, &panel);
+    page.publish(repl, &panel)?;
 
     // The page has a state to show now, so the user can open it.
     let url = page.server.url();
@@ -158,9 +158,11 @@ impl LivePage {
     }
 
     /// Gives the server the current state of the session.
-    fn publish(&self, repl: &mut Repl, panel: &Panel) {
+    fn publish(&self, repl: &mut Repl, panel: &Panel) -> io::Result<()> {
+        repl.console.output.sync_disk()?;
         *self.names.lock().unwrap_or_else(PoisonError::into_inner) = repl.names();
         self.server.publish(live_state(repl, panel));
+        Ok(())
     }
 
     /// Handles the page's inputs until the server ends. Virtual time passes at each tick between
@@ -184,7 +186,7 @@ impl LivePage {
                 Ok(input) => {
                     self.server.begin_input();
                     on_input(repl, input, panel)?;
-                    self.publish(repl, panel);
+                    self.publish(repl, panel)?;
                 }
                 Err(RecvTimeoutError::Timeout) => {
                     next_tick = clock.now() + TICK;
@@ -199,10 +201,11 @@ impl LivePage {
                         continue;
                     }
                     if clock.now() >= next_state {
-                        self.publish(repl, panel);
+                        self.publish(repl, panel)?;
                         next_state = clock.now() + STATE_INTERVAL;
                     }
                     if let Some(pulse) = pulse {
+                        repl.console.output.sync_disk()?;
                         self.server.publish_pulse(&pulse);
                     }
                 }

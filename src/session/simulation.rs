@@ -30,10 +30,9 @@ use std::sync::Arc;
 
 use kvsim_core::ring::Member;
 use kvsim_core::storage::disk::Disk;
-use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::recording::{Pulse, RecordedEvent, Recording};
-use kvsim_sim::api::{Error, KeyCount, OpenReport};
+use kvsim_sim::api::{Backend, Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
@@ -272,6 +271,7 @@ impl Session for Simulation {
 
     fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
         self.stop_time();
+        self.player.cluster.sync()?;
         if target.is_history() {
             target.write_history(&self.cluster().inspect().history(), "a simulated cluster")
         } else if target.is_script() {
@@ -412,7 +412,6 @@ impl Simulation {
         };
         let cluster = &mut self.player.cluster;
         cluster.advance_part(cluster.now() + duration);
-        cluster.session().save_clock();
 
         // The entry stands for all calls so far.
         let duration = cluster.now().since(entry.outcome.began);
@@ -512,26 +511,9 @@ impl Simulation {
         Ok(SessionExport { recordings: vec![recording], script: Ok(script::write(self)), svg })
     }
 
-    /// Fsyncs the data directory, if there is one.
-    pub fn sync(&mut self) -> Result<(), Error> {
-        if self.directory.is_none() || !self.is_usable() {
-            return Ok(());
-        }
-        self.player.cluster.session().sync_host()
-    }
-
     /// Returns false if nothing may be written to the data directory any more.
     fn is_usable(&self) -> bool {
         self.directory.as_ref().is_none_or(|directory| directory.check_usable().is_ok())
-    }
-
-    /// Turns the directory's periodic fsync on or off to match the sync policy, and returns the
-    /// error if such an fsync has failed.
-    pub fn poll_sync_timer(&mut self) -> Result<(), Error> {
-        let Some(DataDir { disk, .. }) = &self.directory else { return Ok(()) };
-        disk.set_timer(self.cluster().config().sync != SyncPolicy::Never);
-        // The timer only says that it failed. Syncing again yields the error, and stops the node.
-        if disk.take_timer_failure() { self.sync() } else { Ok(()) }
     }
 
     /// Lets a persistent cluster finish its in-flight work, and reports the outcome.

@@ -1,38 +1,33 @@
-//! A session's real disk. It adds a wall-clock fsync timer, and support for replays.
+//! A session's real disk. It makes durable what the session reports, and supports replays.
+//!
+//! Simulated nodes fsync their WALs as their own policy says, in virtual time. So the session calls
+//! [`Disk::sync_dirty_files`] before anything leaves it. These fsyncs are invisible to the nodes:
+//! they cannot change the run, and a simulated power loss still takes the unsynced bytes.
+//!
+//! If any fsync of a file fails, the OS may have dropped writes that the nodes have acknowledged,
+//! and a later success would prove nothing. The disk then refuses every change and every fsync, so
+//! the session can report nothing more.
 //!
 //! A *replay* rebuilds the cluster by running the session's commands again on its initial files.
 //! So this disk lets the [`Snapshot`] copy a file before its initial content is lost, and can close
 //! all files while the replay replaces them.
-//!
-//! Simulated nodes fsync their WALs every 100 ms of virtual time. However, virtual time stands
-//! still while the session blocks on input or output, or only inspects the cluster. A background
-//! thread therefore fsyncs dirty files regardless of what the session is doing.
-//!
-//! These fsyncs are invisible to the nodes, so they cannot change the run. If one fails, the file's
-//! next fsync reports the error, just as an operating system reports writeback errors.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use kvsim_core::storage::disk::{Disk, DiskFile, is_inside};
+use kvsim_core::storage::disk::{Disk, DiskFile, MAX_PARALLEL_SYNCS, is_inside};
+use kvsim_core::types::sync::map_in_parallel;
 
-use super::side_thread::SideThread;
 use super::snapshot::Snapshot;
 
 /// A disk that tracks its open files and its dirty files.
 #[derive(Debug)]
 pub struct TrackedDisk {
     inner: Arc<dyn Disk>,
-    /// The files that have been opened. The lock is held while they are synced, so that none is
-    /// renamed or removed.
+    /// The files that have been opened.
     files: Mutex<BTreeMap<String, Arc<FileState>>>,
-    /// True if the timer fsyncs dirty files.
-    is_timer_on: AtomicBool,
-    /// True if a background fsync has failed, and the session has not noticed yet.
-    has_timer_failed: AtomicBool,
     shared: Arc<DiskState>,
 }
 
@@ -44,6 +39,8 @@ struct DiskState {
     skips_syncs: AtomicBool,
     /// The first error of a write or a sync.
     error: Mutex<Option<String>>,
+    /// The file and the error of the fsync that has failed.
+    sync_failure: OnceLock<String>,
 }
 
 /// Handles whose files are closed, each with its name. They fail until they are reopened.
@@ -53,9 +50,6 @@ pub struct ClosedFiles(Vec<(String, Arc<TrackedFile>)>);
 #[derive(Debug, Default)]
 struct FileState {
     is_dirty: AtomicBool,
-    /// A background fsync error, kept until the next fsync reports it. The lock is held during
-    /// every fsync, because the OS may report an error to only one of two concurrent calls.
-    failure: Mutex<Option<io::Error>>,
     handles: Mutex<Vec<Weak<TrackedFile>>>,
 }
 
@@ -65,14 +59,9 @@ impl TrackedDisk {
             snapshot: Mutex::new(Snapshot::take(Arc::clone(&inner))),
             skips_syncs: AtomicBool::new(false),
             error: Mutex::default(),
+            sync_failure: OnceLock::new(),
         };
-        TrackedDisk {
-            inner,
-            files: Mutex::default(),
-            is_timer_on: AtomicBool::new(false),
-            has_timer_failed: AtomicBool::new(false),
-            shared: Arc::new(shared),
-        }
+        TrackedDisk { inner, files: Mutex::default(), shared: Arc::new(shared) }
     }
 
     /// Locks the snapshot of the initial files. Release it before using the disk.
@@ -80,23 +69,9 @@ impl TrackedDisk {
         lock(&self.shared.snapshot)
     }
 
-    /// Starts the thread that fsyncs dirty files. The timer is off at first.
-    pub fn start_timer(self: &Arc<Self>) -> io::Result<SideThread> {
-        let disk = Arc::clone(self);
-        SideThread::start(move |stop| {
-            while stop.sleep(PERIOD) {
-                disk.sync_dirty_files();
-            }
-        })
-    }
-
-    pub fn set_timer(&self, is_on: bool) {
-        self.is_timer_on.store(is_on, Ordering::Release);
-    }
-
-    /// Returns true if a background fsync has failed since the last call.
-    pub fn take_timer_failure(&self) -> bool {
-        self.has_timer_failed.swap(false, Ordering::AcqRel)
+    /// Describes the fsync that has failed, if any.
+    pub fn sync_failure(&self) -> Option<&str> {
+        self.shared.sync_failure.get().map(String::as_str)
     }
 
     /// Returns the first write or fsync error. A replay would diverge from that point.
@@ -111,8 +86,6 @@ impl TrackedDisk {
 
     /// Runs `work` with fsync disabled. The caller must fsync or discard what it writes.
     pub fn without_syncs<T>(&self, work: impl FnOnce() -> T) -> T {
-        // Fsync earlier writes now, because the timer pauses during `work`.
-        self.sync_dirty_files();
         self.shared.skips_syncs.store(true, Ordering::Release);
         let result = work();
         self.shared.skips_syncs.store(false, Ordering::Release);
@@ -139,22 +112,12 @@ impl TrackedDisk {
         Ok(())
     }
 
-    /// Fsyncs the dirty files, if the timer is on. An error is kept for the file's next fsync.
-    fn sync_dirty_files(&self) {
-        if !self.is_timer_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
-            return;
-        }
-        for (name, state) in lock(&self.files).iter() {
-            if !state.is_dirty.load(Ordering::Acquire) {
-                continue;
-            }
-            let mut failure = lock(&state.failure);
-            // Clear the flag first, because the fsync may miss concurrent writes.
-            state.is_dirty.store(false, Ordering::Release);
-            if let Err(error) = self.inner.open(name).and_then(|file| file.sync()) {
-                *failure = Some(error);
-                self.has_timer_failed.store(true, Ordering::Release);
-            }
+    /// Returns a handle of the file `name`. One that is open already saves system calls.
+    fn handle_of(&self, name: &str, state: &FileState) -> io::Result<Arc<dyn DiskFile>> {
+        let open_handle = lock(&state.handles).iter().find_map(|file| file.upgrade()?.file().ok());
+        match open_handle {
+            Some(file) => Ok(file),
+            None => self.inner.open(name),
         }
     }
 
@@ -179,12 +142,38 @@ impl DiskState {
         self.skips_syncs.load(Ordering::Acquire)
     }
 
-    /// Records the first error, ignoring `AlreadyExists`.
-    fn record_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        result.inspect_err(|error| {
+    /// Fails once an fsync has failed.
+    fn check(&self) -> io::Result<()> {
+        match self.sync_failure.get() {
+            Some(why) => Err(io::Error::other(why.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes a change, unless an fsync has failed. Records the first error, ignoring
+    /// `AlreadyExists`.
+    fn change<T>(&self, perform: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.check()?;
+        perform().inspect_err(|error| {
             if error.kind() != io::ErrorKind::AlreadyExists {
                 lock(&self.error).get_or_insert_with(|| error.to_string());
             }
+        })
+    }
+
+    /// Fsyncs the file `name`, unless fsyncs are skipped.
+    fn sync(
+        &self,
+        name: &str,
+        state: &FileState,
+        file: io::Result<Arc<dyn DiskFile>>,
+    ) -> io::Result<()> {
+        if self.skips_syncs() {
+            return self.check();
+        }
+        state.is_dirty.store(false, Ordering::Release);
+        self.change(|| file?.sync()).inspect_err(|error| {
+            self.sync_failure.get_or_init(|| format!("{name}: {error}"));
         })
     }
 }
@@ -194,7 +183,7 @@ impl Disk for TrackedDisk {
         // An initial file of this name may have been removed by another program. The snapshot must
         // not mistake the new file for it.
         self.snapshot().preserve(name);
-        Ok(self.track(name, self.shared.record_error(self.inner.create(name))?))
+        Ok(self.track(name, self.shared.change(|| self.inner.create(name))?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -206,14 +195,14 @@ impl Disk for TrackedDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.shared.record_error(self.inner.create_dir(dir))
+        self.shared.change(|| self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.snapshot().preserve(from);
         self.snapshot().preserve(to);
         let mut files = lock(&self.files);
-        self.shared.record_error(self.inner.rename(from, to))?;
+        self.shared.change(|| self.inner.rename(from, to))?;
 
         // The state of each renamed file moves to its new name.
         files.remove(to);
@@ -226,6 +215,7 @@ impl Disk for TrackedDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.shared.check()?;
         self.snapshot().preserve(name);
         let mut files = lock(&self.files);
         self.inner.remove(name)?;
@@ -234,6 +224,7 @@ impl Disk for TrackedDisk {
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
+        self.shared.check()?;
         self.snapshot().preserve(dir);
         let mut files = lock(&self.files);
         // Untrack first, because a failed removal may still delete some files.
@@ -245,8 +236,19 @@ impl Disk for TrackedDisk {
         if self.shared.skips_syncs() {
             Ok(())
         } else {
-            self.shared.record_error(self.inner.sync_dir(dir))
+            self.shared.change(|| self.inner.sync_dir(dir))
         }
+    }
+
+    fn sync_dirty_files(&self) -> io::Result<()> {
+        self.shared.check()?;
+        let files = lock(&self.files);
+        let is_dirty = |(_, state): &(_, &Arc<FileState>)| state.is_dirty.load(Ordering::Acquire);
+        let dirty_files: Vec<_> = files.iter().filter(is_dirty).collect();
+        let results = map_in_parallel(dirty_files, MAX_PARALLEL_SYNCS, |(name, state)| {
+            self.shared.sync(name, state, self.handle_of(name, state))
+        });
+        results.into_iter().collect()
     }
 }
 
@@ -265,11 +267,11 @@ impl TrackedFile {
         lock(&self.inner).clone().ok_or_else(|| io::Error::other("the file is closed"))
     }
 
-    /// Marks the file dirty after a write. Marking it before could race with an fsync that misses
-    /// the write.
-    fn mark_dirty(&self, written: io::Result<()>) -> io::Result<()> {
+    /// Changes the file, and marks it dirty. Even a write that fails may have changed it.
+    fn write(&self, perform: impl FnOnce(&dyn DiskFile) -> io::Result<()>) -> io::Result<()> {
+        let file = self.file()?;
         self.state.is_dirty.store(true, Ordering::Release);
-        self.disk.record_error(written)
+        self.disk.change(|| perform(&*file))
     }
 }
 
@@ -279,12 +281,12 @@ impl DiskFile for TrackedFile {
     }
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        self.mark_dirty(self.file()?.append(bytes))
+        self.write(|file| file.append(bytes))
     }
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         // The snapshot needs no copy, because these are the bytes that the file already has.
-        self.mark_dirty(self.file()?.rewrite(offset, bytes))
+        self.write(|file| file.rewrite(offset, bytes))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
@@ -292,22 +294,12 @@ impl DiskFile for TrackedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.disk.skips_syncs() {
-            return Ok(());
-        }
-        let mut failure = lock(&self.state.failure);
-        self.state.is_dirty.store(false, Ordering::Release);
-        // A failed background fsync is reported now, because a later success proves nothing.
-        let synced = match failure.take() {
-            Some(error) => Err(error),
-            None => self.file().and_then(|file| file.sync()),
-        };
-        self.disk.record_error(synced)
+        self.disk.sync(&self.name, &self.state, self.file())
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
         lock(&self.disk.snapshot).preserve_beyond(&self.name, size);
-        self.mark_dirty(self.file()?.truncate(size))
+        self.write(|file| file.truncate(size))
     }
 }
 
@@ -315,9 +307,6 @@ impl DiskFile for TrackedFile {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-/// The pause between fsync rounds. Leaves 10 ms of the 100 ms interval for the fsyncs themselves.
-const PERIOD: Duration = Duration::from_millis(90);
 
 #[cfg(test)]
 mod tests;

@@ -272,7 +272,7 @@ impl Cluster {
     pub fn step(&mut self) -> bool {
         self.observers.observe(&self.world, Observation::Stepping);
         let Some((at, event)) = self.world.queue.pop() else { return false };
-        self.world.now = self.world.now.max(at);
+        self.world.move_clock(at);
 
         // The link is checked on arrival, so a partition also loses the messages that were already
         // under way.

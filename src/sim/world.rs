@@ -24,6 +24,7 @@ mod node_map;
 pub mod observation;
 mod obstacles;
 pub(crate) mod queue;
+mod real_disk;
 pub(crate) mod transport;
 pub(crate) mod trap;
 mod work;
@@ -98,8 +99,8 @@ pub struct World {
     disk_rng: Rng,
     /// Draws the nodes of `kill --random`.
     pub(crate) victim_rng: Rng,
-    /// The time that was last [saved](World::save_clock).
-    clock_saved: Time,
+    /// The time at which the cluster would [resume](real_disk#time) after a crash of the program.
+    pub(crate) horizon: Time,
     /// The newest time and term in the logs, if the cluster was reopened from a data directory.
     /// They go into the nodes' random seeds, so that each session draws different numbers.
     pub(crate) reopened_after: Option<(Time, u64)>,
@@ -134,7 +135,7 @@ impl World {
             service_rng: streams.stream("service"),
             disk_rng: streams.stream("disk"),
             victim_rng: streams.stream("victims"),
-            clock_saved: Time(0),
+            horizon: Time(0),
             reopened_after: None,
             interrupt,
             dir,

@@ -7,7 +7,7 @@
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being created, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
-//! | `_CLOCK`, `_CLOCK.tmp` | for simulated nodes: a recent virtual time |
+//! | `_CLOCK`, `_CLOCK.tmp` | for simulated nodes: the virtual time to resume at after a crash |
 //! | `_MARKS`, `_MARKS.tmp` | how far the WAL of each node is known to have been synced |
 //! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each WAL ends |
 //! | `_SETTINGS`, `_SETTINGS.tmp` | for simulated nodes: the settings that `config` has stored |
@@ -104,7 +104,7 @@ named_enum! {
         Peers = "PEERS",
         /// The number of power losses of each simulated node.
         Boots = "_BOOTS",
-        /// A virtual time that a simulated cluster has reached, in microseconds.
+        /// A virtual time that a simulated cluster has not passed, in microseconds.
         Clock = "_CLOCK",
         /// How far each node's WAL was fsynced. A shorter WAL was restored from a backup.
         Marks = "_MARKS",

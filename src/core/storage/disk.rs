@@ -22,6 +22,10 @@ pub use real::RealDisk;
 #[cfg(test)]
 mod tests;
 
+/// The most fsyncs that are issued at once. A disk takes several in little more than the time of
+/// one.
+pub const MAX_PARALLEL_SYNCS: usize = 16;
+
 /// The files below one data directory. Names are relative and use `/`:
 /// `node1/00000000000000000001.wal`.
 pub trait Disk: Any + Send + Sync + std::fmt::Debug {
@@ -50,6 +54,12 @@ pub trait Disk: Any + Send + Sync + std::fmt::Debug {
     /// Fsyncs `dir`, which makes its creations, renames and removals durable. A no-op where
     /// unsupported.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
+
+    /// Fsyncs every file that has unsynced writes, for a caller that has not made those writes.
+    /// Does nothing on a disk that does not track them.
+    fn sync_dirty_files(&self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Returns `true` if the data directory itself has an entry `name`.
     fn contains(&self, name: &str) -> io::Result<bool> {

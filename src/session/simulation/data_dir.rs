@@ -12,7 +12,6 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::{LockedDir, rewrite};
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::clock::boot_id;
@@ -21,7 +20,6 @@ use kvsim_sim::cluster::Backing;
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, check_interrupt};
 use crate::command::{CommandError, escape};
 use crate::session::CtrlC;
-use crate::session::side_thread::SideThread;
 use crate::session::snapshot::{CHUNK_BYTES, SnapshotError};
 use crate::session::spool::SpoolReader;
 use crate::session::tracked_disk::TrackedDisk;
@@ -30,8 +28,6 @@ use crate::session::tracked_disk::TrackedDisk;
 pub struct DataDir {
     pub disk: Arc<TrackedDisk>,
     pub path: PathBuf,
-    /// The thread that fsyncs `disk` periodically.
-    _timer: SideThread,
     locked: LockedDir,
     /// The id that the cluster gets if the snapshot is empty. Each replay reuses it.
     new_uid: u64,
@@ -40,21 +36,12 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Takes a snapshot of the directory at `path`, and starts the timer that syncs it.
-    pub fn new(path: &Path, mut locked: LockedDir) -> Result<DataDir, StorageError> {
+    /// Takes a snapshot of the directory at `path`.
+    pub fn new(path: &Path, mut locked: LockedDir) -> DataDir {
         let disk = Arc::new(TrackedDisk::new(locked.disk));
         locked.disk = Arc::clone(&disk) as Arc<dyn Disk>;
-        let timer = disk
-            .start_timer()
-            .map_err(|error| StorageError::creating(&escape::path(path), &error))?;
-        Ok(DataDir {
-            _timer: timer,
-            disk,
-            path: path.to_owned(),
-            locked,
-            new_uid: boot_id::random(),
-            fatal_error: None,
-        })
+        let new_uid = boot_id::random();
+        DataDir { disk, path: path.to_owned(), locked, new_uid, fatal_error: None }
     }
 
     pub fn name(&self) -> String {
@@ -166,6 +153,8 @@ impl DataDir {
         &self,
         build: impl FnOnce(&DataDir) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
+        // A crash during the rewrite brings the old files back, so they must be whole.
+        self.disk.sync_dirty_files().map_err(disk_failed)?;
         rewrite::begin(&*self.disk).map_err(disk_failed)?;
         // Skip fsyncs: the commit syncs everything, and an earlier crash discards these files.
         let result = self.disk.without_syncs(|| build(self));

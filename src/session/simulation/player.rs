@@ -79,8 +79,6 @@ impl Player {
         let (mut cluster, opened) =
             Cluster::open_with(config, test_options, backing, interrupt.flag())?;
         cluster.await_effects();
-        // Otherwise the first command would save the time, even if it only looks.
-        cluster.session().save_clock();
         cluster.records().start_history();
         if is_recording {
             cluster.records().start_recording();
@@ -312,7 +310,6 @@ impl Player {
     pub fn end(&mut self, entry: &mut Entry, result: Option<&CommandResult>) {
         // Clear the entry's stop, so that it does not interrupt later work.
         self.cluster.session().begin_command(None);
-        self.cluster.session().save_clock();
         entry.outcome.ended = self.cluster.now();
         let event_hash = self.cluster.inspect().event_hash();
         entry.outcome.fingerprint = Some(Fingerprint { start_hash: self.start_hash, event_hash });

@@ -115,7 +115,7 @@ fn play(
     if let Some(change) = late_change
         && let Ok(config) = change.apply(player.cluster.config())
     {
-        player.cluster.session().configure(config)?;
+        player.cluster.session().configure(config);
     }
     Ok(())
 }

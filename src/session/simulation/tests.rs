@@ -1,5 +1,7 @@
 mod directory;
+mod power_cut;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::BufRead;
 
@@ -25,9 +27,13 @@ impl World {
     }
 
     fn open(directory: Option<DataDir>) -> World {
+        World::with_nodes(4, directory)
+    }
+
+    fn with_nodes(nodes: usize, directory: Option<DataDir>) -> World {
         // Small segments make the nodes compact their WALs.
         let test_options = TestOptions { segment_bytes: 16 << 10, ..TestOptions::default() };
-        let config = ClusterConfig { nodes: 4, vnodes: 16, ..ClusterConfig::default() };
+        let config = ClusterConfig { nodes, vnodes: 16, ..ClusterConfig::default() };
         let options = SimulationOptions { test_options, ..SimulationOptions::new(config) };
         World {
             simulation: Simulation::open(&options, directory, false, CtrlC::default()).unwrap().0,
@@ -44,9 +50,12 @@ impl World {
     }
 
     fn run(&mut self, line: &str) -> CommandResult {
+        self.run_with_progress(line, &mut NoProgress)
+    }
+
+    fn run_with_progress(&mut self, line: &str, progress: &mut dyn Progress) -> CommandResult {
         let input = parse_line(line.as_bytes()).next().unwrap();
-        let result =
-            self.simulation.execute(input.typed, input.parsed.ok().unwrap(), &mut NoProgress);
+        let result = self.simulation.execute(input.typed, input.parsed.ok().unwrap(), progress);
         for report in self.simulation.take_reports() {
             if let Report::Ended(_, result) = report {
                 self.ended.push(*result);

@@ -3,16 +3,14 @@ use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, SyncFault};
 use super::*;
 use crate::session::snapshot::CHUNK_BYTES;
 
-/// Returns a disk whose timer is on, and the disk below it, which knows what is synced.
+/// Returns a disk, and the disk below it, which knows what is synced.
 fn tracked() -> (TrackedDisk, Arc<FaultyDisk>) {
     let below = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let disk = TrackedDisk::new(Arc::clone(&below) as Arc<dyn Disk>);
-    disk.is_timer_on.store(true, Ordering::Release);
-    (disk, below)
+    (TrackedDisk::new(Arc::clone(&below) as Arc<dyn Disk>), below)
 }
 
 #[test]
-fn round_syncs_only_unsynced_files() {
+fn only_dirty_files_are_synced() {
     let (disk, below) = tracked();
     disk.create("closed").unwrap().append(b"abc").unwrap();
     disk.create("empty").unwrap();
@@ -20,24 +18,13 @@ fn round_syncs_only_unsynced_files() {
     synced.append(b"abc").and_then(|()| synced.sync()).unwrap();
 
     let steps = below.steps();
-    disk.sync_dirty_files();
-    disk.sync_dirty_files();
+    disk.sync_dirty_files().unwrap();
+    disk.sync_dirty_files().unwrap();
     assert_eq!((below.synced("closed").unwrap(), below.steps() - steps), (3, 1));
 }
 
 #[test]
-fn timer_that_is_off_syncs_later() {
-    let (disk, below) = tracked();
-    disk.create("log").unwrap().append(b"abc").unwrap();
-    for (is_on, synced) in [(false, 0), (true, 3)] {
-        disk.is_timer_on.store(is_on, Ordering::Release);
-        disk.sync_dirty_files();
-        assert_eq!(below.synced("log").unwrap(), synced);
-    }
-}
-
-#[test]
-fn round_follows_renames_and_removals() {
+fn sync_follows_renames_and_removals() {
     let (disk, below) = tracked();
     for dir in ["node1", "node10", "node2"] {
         disk.create_dir(dir).unwrap();
@@ -51,29 +38,39 @@ fn round_follows_renames_and_removals() {
     disk.create("note").unwrap().append(b"abc").and_then(|()| disk.remove("note")).unwrap();
 
     assert_eq!(lock(&disk.files).keys().collect::<Vec<_>>(), ["aside/log", "node10/log"]);
-    disk.sync_dirty_files();
-    assert_eq!(
-        (below.synced("node10/log").unwrap(), disk.has_timer_failed.load(Ordering::Acquire)),
-        (5, false)
-    );
+    disk.sync_dirty_files().unwrap();
+    assert_eq!(below.synced("node10/log").unwrap(), 5);
 }
 
-/// The disk below reports the error only once, and then lies.
+/// The disk below reports the error only once, and then lies. The fsync that fails may be the
+/// session's or a node's.
 #[test]
-fn next_sync_of_any_handle_reports_a_failed_round() {
-    let (disk, below) = tracked();
-    disk.create("log").unwrap().append(b"abc").unwrap();
-    below.fail_syncs(SyncFault::OnceThenLie);
-    disk.sync_dirty_files();
-    assert!(disk.has_timer_failed.load(Ordering::Acquire));
+fn failed_sync_ends_all_changes_and_syncs() {
+    for is_sync_of_node in [false, true] {
+        let (disk, below) = tracked();
+        let file = disk.create("log").unwrap();
+        file.append(b"abc").unwrap();
+        below.fail_syncs(SyncFault::OnceThenLie);
+        if is_sync_of_node { file.sync() } else { disk.sync_dirty_files() }.unwrap_err();
+        assert_eq!(disk.sync_failure(), Some("log: injected sync failure"));
 
-    let file = disk.open("log").unwrap();
-    file.append(b"def").unwrap();
-    disk.sync_dirty_files();
-    assert!(file.sync().is_err());
-    // Recovery writes the bytes again, and must then be able to sync them.
-    file.rewrite(0, b"abcdef").and_then(|()| file.sync()).unwrap();
-    assert_eq!(below.synced("log").unwrap(), 6);
+        let steps = below.steps();
+        let results = [
+            disk.sync_dirty_files(),
+            file.sync(),
+            file.append(b"def"),
+            file.rewrite(0, b"abc"),
+            file.truncate(0),
+            disk.create("other").map(drop),
+            disk.create_dir("node1"),
+            disk.rename("log", "other"),
+            disk.remove("log"),
+            disk.remove_dir_all("node1"),
+            disk.sync_dir(""),
+        ];
+        assert!(results.iter().all(Result::is_err), "{results:?}");
+        assert_eq!(below.steps(), steps);
+    }
 }
 
 #[test]

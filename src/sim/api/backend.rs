@@ -53,6 +53,12 @@ pub trait Backend {
         requests.into_iter().map(|request| self.call(request)).collect()
     }
 
+    /// Makes durable what the replies so far have shown. Call it before they go into a file. A real
+    /// store has done that by its own policy.
+    fn sync(&mut self) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Returns true if the user has interrupted the running command.
     fn must_stop(&mut self) -> bool {
         false

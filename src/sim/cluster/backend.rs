@@ -82,6 +82,10 @@ impl Backend for Cluster {
         })
     }
 
+    fn sync(&mut self) -> Result<(), Error> {
+        Ok(self.world.sync_real_disk()?)
+    }
+
     /// Nodes with a limited capacity might shed queued requests, or let them time out.
     fn max_batch(&mut self) -> usize {
         if self.world.config.capacity.is_some() { 1 } else { MAX_BATCH }

@@ -57,11 +57,9 @@ struct ClusterScan {
     term: u64,
     /// The newest time of any entry or clock record in any log.
     time: Time,
-    /// The newest clock record in any log. A skewed clock has no effect on it.
-    clock: Time,
     cache: TopologyCache,
-    /// The time that the previous session saved last, or zero.
-    saved_time: Time,
+    /// The [horizon](World::horizon) that the previous session saved last.
+    horizon: Option<Time>,
     /// The contents of the shutdown marker.
     closed: ClosedWals,
     /// The outcome of each log's recovery, by node name.
@@ -84,7 +82,7 @@ impl ClusterDir {
         let mut scan =
             ClusterScan { closed: self.directory.closed_wals()?, ..ClusterScan::default() };
         if let Some(text) = self.directory.read_checked_note(Note::Clock)? {
-            scan.saved_time = Time(text.parse().unwrap_or(0));
+            scan.horizon = text.parse().ok().map(Time);
         }
 
         // Replay the log in each node directory that has one.
@@ -147,7 +145,6 @@ impl ClusterScan {
     /// marker, which means that it comes from a copy of the directory.
     fn add(&mut self, name: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
-        self.clock = self.clock.max(state.clock);
         let hard_state = state.ballot.as_deref().and_then(HardState::decode);
         if let Some(hard_state) = &hard_state {
             self.term = self.term.max(hard_state.term);
@@ -434,12 +431,14 @@ fn start_recovered(
 
 /// Moves virtual time to just after the end of the previous session.
 fn resume_clock(world: &mut World, scan: &ClusterScan) {
+    // The timestamps in the logs are the last resort, because they may come from a skewed clock.
     let session_end = match scan.closed.time {
-        Some(close_time) => close_time.max(scan.clock),
-        // The session did not close cleanly.
-        None => scan.time.max(scan.saved_time),
+        // The close records are dated one tick later.
+        Some(close_time) => close_time + Duration::from_micros(1),
+        None => scan.horizon.unwrap_or(scan.time),
     };
-    world.now = world.now.max(session_end + Duration::from_micros(1));
+    world.horizon = scan.horizon.unwrap_or_default();
+    world.move_clock(session_end + Duration::from_micros(1));
 
     // A version that is newer than that end comes from a skewed clock. Moving virtual time up to it
     // would expire keys, so it is recorded as the effect of a past skew instead.

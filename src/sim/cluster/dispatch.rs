@@ -163,7 +163,8 @@ impl Cluster {
             | NodeEvent::Replanned(_)
             | NodeEvent::Hint { .. }
             | NodeEvent::RolledBack { .. } => {}
-            NodeEvent::Blocked(_) | NodeEvent::Phase { .. } | NodeEvent::Applied(_) => {}
+            NodeEvent::Phase { phase, .. } => self.world.before_phase(phase),
+            NodeEvent::Blocked(_) | NodeEvent::Applied(_) => {}
         }
     }
 

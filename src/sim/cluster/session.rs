@@ -123,33 +123,16 @@ impl SessionControl<'_> {
         })
     }
 
-    /// Fsyncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
-    ///
-    /// This fsync is invisible to the nodes, so a simulated power loss still discards their
-    /// unsynced bytes.
-    pub fn sync_host(&mut self) -> Result<(), Error> {
-        self.world.sync_real_disk()
-    }
-
-    /// Saves the virtual time in the data directory. Call it before showing anything that depends
-    /// on the time. This does not affect the run.
-    pub fn save_clock(&mut self) {
-        self.world.save_clock();
-    }
-
     /// Replaces the configuration. The ring and the seed must stay as they are.
     ///
     /// A change applies at once to every node that is up, even if paused, and to nodes that start
     /// later. Requests in flight keep their timeout and hedge delay, and queued requests stay
     /// queued.
-    ///
-    /// # Errors
-    /// The error of a real disk that cannot be synced. The configuration stays as it was.
-    pub fn configure(&mut self, new: ClusterConfig) -> Result<ConfigEffects, Error> {
+    pub fn configure(&mut self, new: ClusterConfig) -> ConfigEffects {
         let mut effects = ConfigEffects::default();
         let old = self.world.config.clone();
         if new == old {
-            return Ok(effects);
+            return effects;
         }
 
         // The pattern names every field, so that the compiler asks how a new one takes effect.
@@ -175,7 +158,7 @@ impl SessionControl<'_> {
             recover_prefix: _,
         } = new;
         if sync != old.sync {
-            effects.notes = set_sync(self.world, sync)?;
+            effects.notes = set_sync(self.world, sync);
         }
         for node in self.world.hosts.nodes_mut() {
             effects.evicted += node.set_cache_entries(cache_entries) as u64;
@@ -197,16 +180,13 @@ impl SessionControl<'_> {
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.on_configured(self.world);
         }
-        Ok(effects)
+        effects
     }
 }
 
 /// Syncs the log of each node that is up, and changes the policy. Returns a note on the logs that
 /// could not be synced.
-fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error> {
-    // Fsync the real files first: if the new policy is `never`, nothing will do so later.
-    world.sync_real_disk()?;
-
+fn set_sync(world: &mut World, policy: SyncPolicy) -> Vec<String> {
     let mut unsynced_names = Vec::new();
     let nodes: Vec<_> = world.hosts.ids().copied().collect();
     for id in nodes {
@@ -221,10 +201,10 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
         }
     }
     if unsynced_names.is_empty() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
     let names = list(&unsynced_names);
-    Ok(vec![format!("the log could not be synced on {names} (down or failed); a restart syncs it")])
+    vec![format!("the log could not be synced on {names} (down or failed); a restart syncs it")]
 }
 
 /// Runs a [`StateCheck`]. If a test watches the cluster, its observer (`outside`) adds to the

@@ -58,9 +58,10 @@ impl Cluster {
         } else {
             end
         };
+        self.world.expect_time(until);
         while self.world.queue.has_event_by(until) {
             if self.is_interrupted() {
-                return;
+                return self.world.end_wait();
             }
             self.step();
             progress(self.world.now);
@@ -77,7 +78,7 @@ impl Cluster {
             self.step();
         }
         self.observers.observe(&self.world, Observation::Stepping);
-        self.world.now = self.world.now.max(until);
+        self.world.move_clock(until);
     }
 
     /// Runs the next event, and returns true if there was one. If a replayed command must stop at a
@@ -172,10 +173,17 @@ impl Cluster {
     /// `progress` with the virtual time after each event. An interrupt ends the wait.
     #[doc(hidden)]
     pub fn finish_clients(&mut self, mut progress: impl FnMut(Time)) {
+        // `ycsb-load` ends at a time that is not known in advance.
+        if let Some(end) = self.workload.end()
+            && end < Time::NEVER
+        {
+            self.world.expect_time(end);
+        }
         while self.workload.end().is_some() && !self.is_interrupted() {
             self.step_until_stop();
             progress(self.world.now);
         }
+        self.world.end_wait();
     }
 
     /// Waits up to ten virtual seconds for the direct effects since

@@ -26,7 +26,7 @@ use kvsim_core::ring::topology::{Topology, TopologyCache};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::{self, Note};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
-use kvsim_core::storage::wal::{SyncPolicy, Wal};
+use kvsim_core::storage::wal::Wal;
 use kvsim_core::types::{Duration, NodeId, Version};
 
 use super::World;
@@ -271,30 +271,6 @@ impl World {
         notes
     }
 
-    /// Fsyncs the files on the real machine that runs the simulator, unless the policy is `never`.
-    /// The simulated disks do not count this as an fsync.
-    pub(crate) fn sync_real_disk(&mut self) -> Result<(), Error> {
-        if self.config.sync == SyncPolicy::Never {
-            return Ok(());
-        }
-
-        // Every log is synced, even after one has failed. The first new failure is returned.
-        let mut result = Ok(());
-        for host in self.hosts.values() {
-            let Some(process) = &host.process else { continue };
-            if let Err((file, error)) = self.dir.disk_of(&host.name).sync_inner() {
-                let store = process.replica().store();
-                let is_first_failure = store.failure().is_none();
-                // The log stops after a failed sync, because a later success would prove nothing.
-                let failure = store.stop_unsynced(&file, &error);
-                if is_first_failure && result.is_ok() {
-                    result = Err(failure.into());
-                }
-            }
-        }
-        result
-    }
-
     /// Syncs and closes every log that has not failed, and returns their number. The nodes keep
     /// running.
     ///
@@ -355,20 +331,6 @@ impl World {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Saves the virtual time, at most once per [`CLOCK_INTERVAL`]. Otherwise time would go back to
-    /// the last write if the program is killed, and keys that have expired would return.
-    ///
-    /// The time does not go into the WALs, because that would make the run depend on when it is
-    /// saved.
-    pub(crate) fn save_clock(&mut self) {
-        if self.now.since(self.clock_saved) < CLOCK_INTERVAL {
-            return;
-        }
-        self.clock_saved = self.now;
-        // A failing disk is reported when a WAL needs it.
-        let _ = self.dir.directory.write_checked_note(Note::Clock, &self.now.0.to_string());
-    }
-
     /// Writes the shutdown marker, with the time. The cluster must write nothing afterwards.
     pub(crate) fn note_closed(&self) {
         // Without nodes there is nothing to resume.
@@ -385,6 +347,3 @@ impl World {
         self.dir.directory.note_closed(&wals, Some(self.now));
     }
 }
-
-/// The least virtual time between two saves of the clock, each of which costs an fsync.
-const CLOCK_INTERVAL: Duration = Duration::from_millis(100);

@@ -10,7 +10,7 @@ use crate::cli::exit::spawn;
 use crate::cli::{kvsim, parsed, text};
 
 /// Sends SIGINT, as a terminal does on Ctrl-C. Gives the exit code and standard error.
-fn interrupt(mut child: Child) -> (Option<i32>, String) {
+pub(super) fn interrupt(mut child: Child) -> (Option<i32>, String) {
     let killed =
         Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill");
     assert!(killed.success());

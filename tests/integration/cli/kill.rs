@@ -1,19 +1,20 @@
-//! Sends `kill -9` to the program. A killed first start leaves no partial state, and a killed load
-//! loses no acknowledged key.
+//! Sends `kill -9` to the program. A killed first start leaves no partial state, a killed load
+//! loses no acknowledged key, and time does not go back.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{BufRead, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use kvsim_core::types::rng::Rng;
+use tempfile::TempDir;
 
 use crate::cities::cities;
 use crate::cli::directory::on_directory;
 use crate::cli::exit::spawn;
-use crate::cli::{kvsim, parsed, text};
+use crate::cli::{kvsim, objects, parsed, text};
 
 /// Every so many lines a value is large, so that a kill meets an append under way: the system
 /// finishes a small write.
@@ -33,19 +34,86 @@ fn expired_key_stays_expired_after_sigkill() {
         "step 2000",
         "kill node2; kill node3; get apple; get apple; get apple",
     ] {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let flags = ["--data-dir", "d", "--format", "json"];
-        let mut child = spawn(folder.path(), &flags);
-        let input = child.stdin.as_mut().expect("its input");
-        writeln!(input, "put apple red --ttl 2s; {wait}; clock").expect("a line");
-        let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
-        assert!(output.any(|line| parsed(&line.expect("text"))["command"] == "clock"));
+        let killed = KilledSession::after(&format!("put apple red --ttl 2s; {wait}"));
+        assert_eq!(killed.reopen().1, None, "{wait}");
+    }
+}
+
+/// The last step is shorter than the time by which the saved clock leads.
+#[test]
+fn key_that_has_just_expired_stays_expired() {
+    let killed = KilledSession::after("put apple red --ttl 10s; advance 9950ms; advance 90ms");
+    assert_eq!(killed.reopen().1, None);
+}
+
+#[test]
+fn skewed_timestamps_do_not_move_the_clock() {
+    let skewed = "put apple red --ttl 30m; skew node3 +1h; put other 1 --via node3; advance 2s";
+    assert_eq!(KilledSession::after(skewed).reopen(), (2, Some("red".to_owned())));
+}
+
+/// A wait may purge a key that expires during it, so the clock must not resume before its end.
+#[test]
+fn kill_during_a_wait_resumes_at_its_end() {
+    let (folder, mut child) = waiting_session();
+    child.kill().expect("a signal");
+    child.wait().expect("its end");
+    assert_eq!(KilledSession { folder }.reopen(), (1_000 * 3_600, None));
+}
+
+#[cfg(unix)]
+#[test]
+fn ctrl_c_during_a_wait_keeps_the_true_time() {
+    let (folder, child) = waiting_session();
+    assert_eq!(crate::cli::interrupt::interrupt(child).0, Some(130));
+    // Without the shutdown marker, the directory is as a kill right after Ctrl-C leaves it.
+    fs::remove_file(folder.path().join("d/_CLOSED")).expect("a marker");
+    assert_eq!(KilledSession { folder }.reopen().1.as_deref(), Some("red"));
+}
+
+/// Returns a session that has begun to wait for longer than `apple` lives.
+fn waiting_session() -> (TempDir, Child) {
+    let (folder, mut child) = session_after("put apple red --ttl 999h");
+    let saved_clock = || fs::read(folder.path().join("d/_CLOCK")).expect("a clock");
+    let before = saved_clock();
+    writeln!(child.stdin.as_mut().expect("its input"), "advance 1000h").expect("a line");
+    while saved_clock() == before {
+        std::thread::yield_now();
+    }
+    (folder, child)
+}
+
+/// Returns a session on the directory `d` that has answered `commands`.
+fn session_after(commands: &str) -> (TempDir, Child) {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut child = spawn(folder.path(), &["--data-dir", "d", "--format", "json"]);
+    writeln!(child.stdin.as_mut().expect("its input"), "{commands}; clock").expect("a line");
+    let mut output = BufReader::new(child.stdout.as_mut().expect("its output")).lines();
+    assert!(output.any(|line| parsed(&line.expect("text"))["command"] == "clock"));
+    (folder, child)
+}
+
+/// The directory that a session has left when it was killed.
+struct KilledSession {
+    folder: TempDir,
+}
+
+impl KilledSession {
+    fn after(commands: &str) -> KilledSession {
+        let (folder, mut child) = session_after(commands);
         child.kill().expect("a signal");
         child.wait().expect("its end");
+        KilledSession { folder }
+    }
 
-        let found = kvsim(folder.path()).args(flags).args(["-c", "get apple"]).output();
-        let reply = parsed(&text(&found.expect("the program").stdout));
-        assert!(reply["ok"] == true && reply["value"].is_null(), "{reply}");
+    /// Returns the seconds on the next session's clock, and its value of `apple`.
+    fn reopen(&self) -> (u64, Option<String>) {
+        let (code, output, said) =
+            on_directory(self.folder.path(), "clock; get apple", &["--format", "json"]);
+        assert_eq!(code, Some(0), "{said}");
+        let replies = objects(output.as_bytes());
+        let micros = replies[0]["virtual_us"].as_u64().expect("a time");
+        (micros / 1_000_000, replies[1]["value"].as_str().map(str::to_owned))
     }
 }
 

@@ -1,9 +1,11 @@
-//! Scripts in pipes: output is buffered, and a timer syncs the data directory.
+//! Scripts in pipes: the output of quick commands is buffered.
 
 use std::fs;
 use std::io::{BufRead, BufReader, PipeWriter, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
+
+use crate::cli::directory::on_directory;
 
 /// Output is buffered only while more input is waiting.
 #[test]
@@ -54,7 +56,7 @@ fn answers_and_errors_keep_their_order_in_one_file() {
 #[test]
 fn slow_command_or_full_buffer_flushes() {
     let large = format!("put large {}{}", "x".repeat(1_000), "; get large -q".repeat(100));
-    for flushing in ["fill 1", "mput c 3 d 4", &large] {
+    for flushing in ["fill 1", "count", &large] {
         let folder = tempfile::tempdir().unwrap();
         let kvsim = |script: &str| {
             let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
@@ -67,6 +69,17 @@ fn slow_command_or_full_buffer_flushes() {
             .unwrap();
         assert_eq!(kvsim("get b -q; get c -q").output().unwrap().stdout, b"2\n(nil)\n");
     }
+}
+
+/// Nothing is flushed before the end, so the script does not notice its closed output.
+#[test]
+fn quick_commands_share_a_buffer() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = "mput a 1 b 2; mget a b; begin; put a 3; commit; where a; clock; oops; put c 3";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.current_dir(&folder).args(["--data-dir", "d", "-c", script]);
+    command.stdout(closed_pipe()).output().unwrap();
+    assert_eq!(on_directory(folder.path(), "get c -q", &[]).1, "3\n");
 }
 
 #[test]
@@ -92,37 +105,4 @@ fn closed_pipe() -> PipeWriter {
     // A process that another test is starting may hold the other end for a moment.
     while (&closed).write(b"?").is_ok() {}
     closed
-}
-
-/// The timer opens a log by its name, so it fails once the file is gone. The node keeps its handle,
-/// and notices nothing.
-#[cfg(unix)]
-#[test]
-fn failed_sync_of_the_timer_ends_a_script_with_bail() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.args(["--nodes", "1", "--bail", "--data-dir"]).arg(folder.path());
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut input = child.stdin.take().unwrap();
-    let mut answers = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-
-    input.write_all(b"fill 20\ncount\n").unwrap();
-    answers.find(|line| line.starts_with("20 keys")).unwrap();
-    fs::remove_file(folder.path().join("node1/00000000000000000001.wal")).unwrap();
-    input.write_all(b"put a 1\n").unwrap();
-    // No virtual time passes, so only the timer can end this.
-    let is_running = |_: &u32| {
-        input.write_all(b"count\n").is_ok() && answers.any(|line| line.starts_with("21 keys"))
-    };
-    assert!((0..1_000_000).take_while(is_running).count() < 1_000_000);
-
-    let output = child.wait_with_output().unwrap();
-    let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.code() == Some(1), "{errors}");
-    assert!(errors.contains("KV-E121"), "{errors}");
 }

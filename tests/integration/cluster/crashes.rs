@@ -548,7 +548,6 @@ fn directory_keeps_its_settings() {
     let config = ClusterConfig { replicas: 2, vnodes: 8, ..small(1) };
     let mut cluster = cluster_on(3, config, backing(Some(2), Some(8)));
     fill(&mut cluster, 20);
-    cluster.session().sync_host().unwrap();
     let other = LockedDir::lock(&path).unwrap_err();
     assert_eq!(other.code(), "KV-E110");
 

@@ -23,7 +23,6 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
             cluster.inspect().keys(Some("node1")).unwrap();
             cluster.locate("x").unwrap();
             cluster.inspect().last_events(10, None, None).unwrap();
-            cluster.session().sync_host().unwrap();
         }
     };
     clients.run_answers(&mut cluster, 100);

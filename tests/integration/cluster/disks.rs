@@ -87,14 +87,6 @@ fn periodic_sync_reaches_host_disk() {
 }
 
 #[test]
-fn broken_host_disk_is_reported_once() {
-    let (disk, mut cluster) = faulty();
-    disk.fail_syncs(SyncFault::Always);
-    assert_eq!(cluster.session().sync_host().unwrap_err().code(), "KV-E121");
-    cluster.session().sync_host().unwrap();
-}
-
-#[test]
 fn failed_sync_stops_node() {
     let (disk, mut cluster) = faulty();
     disk.fail_syncs(SyncFault::Always);
@@ -102,7 +94,8 @@ fn failed_sync_stops_node() {
     // The ring change syncs on every node.
     cluster.start_add_node("node4", 1.0).unwrap_err();
     assert_eq!(cluster.inspect().nodes().len(), 3, "a node whose log cannot be made is none");
-    assert_eq!(cluster.session().sync_host().unwrap_err().code(), "KV-E121");
+    fill(&mut cluster, 10);
+    cluster.advance(Duration::from_millis(200));
 
     disk.fail_syncs(SyncFault::None);
     let stopped: Vec<_> = cluster

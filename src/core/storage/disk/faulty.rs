@@ -165,21 +165,6 @@ impl FaultyDisk {
         })
     }
 
-    /// Fsyncs every file of the inner disk. The simulated disk does not count that as an fsync.
-    ///
-    /// # Errors
-    /// Stops at the first file that fails, and returns its name with the error.
-    pub fn sync_inner(&self) -> Result<(), (String, io::Error)> {
-        let names: Vec<String> = lock(&self.state).files.keys().cloned().collect();
-        for name in names {
-            let synced = self.inner.open(&name).and_then(|file| file.sync());
-            if let Err(error) = synced {
-                return Err((name, error));
-            }
-        }
-        Ok(())
-    }
-
     /// Returns a copy of the files in `dir` as a power loss would leave them now. It triggers no
     /// fault.
     pub fn durable_image(&self, dir: &str) -> io::Result<MemoryDisk> {

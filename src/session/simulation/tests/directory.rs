@@ -6,6 +6,7 @@ use std::sync::{Mutex, Weak};
 
 use kvsim_core::storage::directory::{LockedDir, rewrite};
 use kvsim_core::storage::disk::{CrashEffect, Disk, DiskFile, FaultyDisk, SyncFault, is_inside};
+use kvsim_core::storage::wal::SyncPolicy;
 use tempfile::tempdir;
 
 use super::*;
@@ -89,7 +90,7 @@ fn open(path: &Path) -> (World, Arc<StrictDisk>) {
         keeps_old_files: false.into(),
     });
     locked.disk = disk.clone();
-    (World::open(Some(DataDir::new(path, locked).unwrap())), disk)
+    (World::open(Some(DataDir::new(path, locked))), disk)
 }
 
 fn contents(disk: &dyn Disk, path: &Path) -> Vec<(Vec<u8>, String)> {
