@@ -14,7 +14,7 @@ use std::{env, fs, process};
 use kvsim::KeyValueStore;
 
 /// Acknowledged writes after which the writer is killed, in turn.
-const KILL_AFTER: [u64; 3] = [1_000, 12_345, 33_333];
+const KILL_AFTER: [u64; 3] = [100, 1_234, 3_333];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = env::args_os().skip(1);

@@ -33,10 +33,10 @@ pub(crate) fn run(directory: &Path) -> Result<(), Error> {
 }
 
 fn serve(store: &KeyValueStore) -> Result<(), Error> {
-    for _ in 0..2_000 {
+    for _ in 0..250 {
         let visit = store.increment("visits", 1)?;
         store.set_with_ttl(format!("session:{}", visit % 100), "logged in", SESSION)?;
-        if visit % 1_000 == 0 {
+        if visit % 500 == 0 {
             println!("{visit} visits");
         }
     }

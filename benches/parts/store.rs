@@ -73,7 +73,8 @@ fn single(criterion: &mut Criterion) {
 
 fn batches(criterion: &mut Criterion) {
     let directory = tempfile::tempdir().expect("a directory");
-    let store = store(KeyValueStore::builder().directory(directory.path()));
+    let store =
+        store(KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval));
     let pairs: Vec<(String, [u8; 100])> =
         keys().take(BATCH).map(|key| (key, [b'w'; 100])).collect();
     let mut group = criterion.benchmark_group("store/batch");
@@ -90,7 +91,8 @@ fn batches(criterion: &mut Criterion) {
 /// Writes that depend on what the store holds, without contention.
 fn updates(criterion: &mut Criterion) {
     let directory = tempfile::tempdir().expect("a directory");
-    let store = store(KeyValueStore::builder().directory(directory.path()));
+    let store =
+        store(KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval));
     let value = Some(&[b'v'; 100][..]);
     let mut group = criterion.benchmark_group("store/update");
     group.bench_function("compare_and_set", |bench| {

@@ -13,14 +13,13 @@ use crate::types::{Level, MAX_NODES, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES, ch
 /// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.
 ///
 /// ```
-/// use kvsim_core::{KeyValueStore, Level, SyncPolicy};
+/// use kvsim_core::{KeyValueStore, Level};
 ///
 /// # let directory = tempfile::tempdir().unwrap();
 /// # let path = directory.path();
 /// let store = KeyValueStore::builder()
 ///     .directory(path)
 ///     .servers(["a", "b", "c"])
-///     .sync(SyncPolicy::Always)
 ///     .replicas(3)
 ///     .read_level(Level::One)
 ///     .write_level(Level::All)
@@ -123,10 +122,11 @@ impl Builder {
     }
 
     /// Sets when WALs are fsynced, which determines how durable an acknowledged write is. The
-    /// default is `Interval`. The meaning of `Ok` depends on the policy:
+    /// default is `Always`. The meaning of `Ok` depends on the policy:
     ///
     /// - `Always`: The write is fsynced. Survives kill -9, and power loss if the drive honours
-    ///   fsync.
+    ///   fsync. Concurrent writers share their fsyncs, and so do the pairs of one
+    ///   [`set_many`](KeyValueStore::set_many).
     /// - `Interval` (100 ms): The operating system has it. Survives kill -9. Power loss can lose
     ///   about the last 100 ms of acknowledged writes, on every server at once.
     /// - `Never`: The operating system has it. Survives kill -9. Power loss can lose what it had

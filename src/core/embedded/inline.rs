@@ -15,10 +15,12 @@
 //! An operation's *plan* names the replicas to ask, and how many must reply. Replicas refuse an
 //! operation that was planned with an old topology, and the operation then plans again.
 //!
-//! Threads contend only on replica locks. The topology and the node table are swapped atomically.
+//! Threads contend only on replica locks, and [share their fsyncs](group_commit). The topology and
+//! the node table are swapped atomically.
 
 mod change;
 mod commit_round;
+mod group_commit;
 mod nodes;
 mod running_op;
 
@@ -30,6 +32,7 @@ use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Guard};
 
 use commit_round::CommitRound;
+use group_commit::GroupCommit;
 pub(crate) use nodes::NodeTable;
 pub(crate) use running_op::RunningOp;
 
@@ -43,8 +46,9 @@ pub struct InlineDriver {
     nodes: ArcSwap<NodeTable>,
     clock: ProcessClock,
     missed: AtomicU64,
-    /// The maximum number of threads that a ring change uses. With one, its disk operations have
-    /// the same order in every run.
+    group_commit: GroupCommit,
+    /// The maximum number of threads that a ring change or a commit uses. With one, their disk
+    /// operations have the same order in every run.
     pub(super) max_threads: usize,
 }
 
@@ -56,6 +60,7 @@ impl InlineDriver {
             nodes: ArcSwap::from_pointee(NodeTable::default()),
             clock: ProcessClock::new(),
             missed: AtomicU64::new(0),
+            group_commit: GroupCommit::default(),
             max_threads: usize::MAX,
         }
     }

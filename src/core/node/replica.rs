@@ -265,6 +265,12 @@ impl Replica {
         Some(committed.map_err(Refusal::from))
     }
 
+    /// Returns true if the sync policy makes [`Replica::commit`] wait for an fsync.
+    #[inline]
+    pub(crate) fn awaits_fsync(&self, durability: Durability) -> bool {
+        matches!(durability, Durability::Policy(position) if self.store.awaits_fsync(position))
+    }
+
     /// Carries out a request on the store. The requests that move ranges are in [`transfer`].
     fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match request {

@@ -254,6 +254,12 @@ impl Store {
         self.wal.try_commit(position)
     }
 
+    /// Returns true if [`Store::commit`] would wait for an fsync.
+    #[inline]
+    pub(crate) fn awaits_fsync(&self, position: WalPosition) -> bool {
+        self.wal.awaits_fsync(position)
+    }
+
     /// Like [`Store::put`], for an entry from another replica. Ignores the promise, because a
     /// repair copies old entries after it has raised the promise. Checks the floor only if the key
     /// is missing, because only then may its tombstone have been purged.

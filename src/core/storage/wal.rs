@@ -30,9 +30,9 @@
 //! ```
 //!
 //! A node acknowledges a write after [`Wal::commit`], which writes all staged records at once
-//! (group commit). Under [`SyncPolicy::Always`] it also calls fsync. The default policy fsyncs
-//! every 100 ms instead, so a power loss can drop the most recent acknowledged writes from this
-//! node.
+//! (group commit). Under [`SyncPolicy::Always`] it also calls fsync. [`SyncPolicy::Interval`]
+//! fsyncs every 100 ms instead, so a power loss can drop the most recent acknowledged writes from
+//! this node.
 //!
 //! A failed write or fsync *stops* the WAL: it still serves reads, but acknowledges nothing until
 //! it is reopened. A retry would be unsafe, because the OS may have discarded the dirty pages and
@@ -78,9 +78,9 @@ named_enum! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub enum SyncPolicy {
         /// Before every write is acknowledged.
+        #[default]
         Always = "always",
         /// Every 100 ms.
-        #[default]
         Interval = "interval",
         /// Only on open, segment rollover, compaction or request. Otherwise the OS decides when to
         /// flush.
@@ -230,6 +230,12 @@ impl Wal {
             }
         }
         Some(self.check())
+    }
+
+    /// Returns true if [`Wal::commit`] would wait for an fsync.
+    #[inline]
+    pub(crate) fn awaits_fsync(&self, position: WalPosition) -> bool {
+        self.syncs_on_commit() && self.committed() < position && self.failure.get().is_none()
     }
 
     fn commit_locked(

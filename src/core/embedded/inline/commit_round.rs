@@ -1,5 +1,5 @@
-//! Group commit: delivers requests to replicas, and holds their replies back until each touched WAL
-//! is committed once.
+//! Delivers requests to replicas, and holds their replies back until each touched WAL is committed
+//! once.
 //!
 //! To *stage* a request, a replica applies it and buffers its WAL records. Its reply may be
 //! released only once those records are committed. So the driver calls [`CommitRound::send`] for
@@ -11,6 +11,7 @@ use std::{iter, mem};
 use super::{InlineDriver, NodeTable};
 use crate::node::{Durability, Staged};
 use crate::protocol::message::{Refusal, Reply, Request};
+use crate::storage::disk::MAX_PARALLEL_SYNCS;
 use crate::types::sync::{Arc, Guard};
 use crate::types::{NodeId, Time};
 
@@ -116,7 +117,21 @@ impl<'a, T> CommitRound<'a, T> {
             iter::once(&self.nodes).chain(&self.old_tables).find_map(|nodes| nodes.get(node))
         };
 
-        // First commit the WALs that are free, and keep those that another thread is writing.
+        // Fsyncs are slow, so all threads share them. The steps below then only get the results.
+        let mut unsynced = Vec::new();
+        for &(node, durability) in &self.wals {
+            if let Some(replica) = find_replica(node)
+                && replica.awaits_fsync(durability)
+            {
+                unsynced.push((replica, durability));
+            }
+        }
+        if !unsynced.is_empty() {
+            let max_threads = self.driver.max_threads.min(MAX_PARALLEL_SYNCS);
+            self.driver.group_commit.wait_for(&unsynced, max_threads);
+        }
+
+        // Commit the WALs that are free, and keep those that another thread is writing.
         self.wals.retain(|&(node, durability)| {
             match find_replica(node).and_then(|replica| replica.try_commit(durability)) {
                 Some(Ok(())) => false,
