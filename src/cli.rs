@@ -36,9 +36,7 @@ use self::shared::{
 };
 use self::sweep::SweepFlags;
 use crate::benchmark;
-use crate::command::{
-    FileAccess, escape, grammar, paths, script_header, settings, suggest, topics, units,
-};
+use crate::command::{FileAccess, escape, grammar, paths, script_header, suggest, topics, units};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
@@ -124,12 +122,7 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
         return Ok(cli);
     }
 
-    let defaults = match &cli.action {
-        Some(CliCommand::Benchmark { .. }) => {
-            ClusterConfig { nodes: benchmark::Settings::DEFAULT_NODES, ..settings::defaults() }
-        }
-        _ => settings::defaults(),
-    };
+    let defaults = setting_flags::defaults(matches.subcommand_name().unwrap_or_default());
     let config = given.apply(&defaults).map_err(|conflict| invalid(conflict.describe("--")))?;
     let recover_prefix = cli.shared.storage.recover.is_some();
     cli.shared.config = ClusterConfig { recover_prefix, ..config };

@@ -5,7 +5,10 @@ use std::ffi::OsStr;
 
 use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Arg, ArgMatches, Command};
+use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_sim::api::ClusterConfig;
 
+use crate::benchmark;
 use crate::command::settings::{self, Override, Overrides, SETTINGS, Scope, Setting};
 use crate::command::{FileAccess, latency};
 
@@ -43,6 +46,17 @@ pub(super) fn for_clients(command: Command) -> Command {
     add(command, |setting| setting.scope == Scope::Clients)
 }
 
+/// Returns the configuration of `subcommand` if no setting is given.
+pub(super) fn defaults(subcommand: &str) -> ClusterConfig {
+    let usual = settings::defaults();
+    match subcommand {
+        "benchmark" => ClusterConfig { nodes: benchmark::Settings::DEFAULT_NODES, ..usual },
+        // Only a simulated node can leave the real fsyncs to its session.
+        "node" => ClusterConfig { sync: SyncPolicy::Always, ..usual },
+        _ => usual,
+    }
+}
+
 /// Returns the settings that were given as flags.
 pub(super) fn given(matches: &ArgMatches) -> Overrides {
     // The lookup fails if the subcommand lacks the flag, or has one of its own with that name.
@@ -51,7 +65,7 @@ pub(super) fn given(matches: &ArgMatches) -> Overrides {
 }
 
 pub(super) fn add(command: Command, takes: impl Fn(&Setting) -> bool) -> Command {
-    let defaults = settings::defaults();
+    let defaults = defaults(command.get_name());
     let flag = |setting: &'static Setting| {
         Arg::new(setting.name)
             .long(setting.name)

@@ -357,8 +357,7 @@ impl NodeLoop {
         }
     }
 
-    /// Alternates between handling outputs and committing until both are done, then sends the
-    /// messages.
+    /// Alternates between handling outputs and committing until both are done.
     fn flush_outputs(&mut self) {
         let mut envelopes = Vec::new();
         let mut outputs = Vec::new();
@@ -373,12 +372,16 @@ impl NodeLoop {
             if has_outputs {
                 continue;
             }
+
+            // Send first, so that the peers sync while this node does. The node itself holds back
+            // whatever depends on the commit.
+            self.send_all(&envelopes);
+            envelopes.clear();
             if self.node.begin_commit().is_none() {
-                break;
+                return;
             }
             self.node.commit(|| Now::new(self.clock.now(), wall_clock()));
         }
-        self.send_all(&envelopes);
     }
 
     /// Carries out an output of the node. A message to a peer is added to `envelopes`.
