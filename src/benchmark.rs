@@ -3,7 +3,8 @@
 //! Each result row is one [`BenchWorkload`] on one [`Target`]: a simulated
 //! [`Cluster`](kvsim_sim::cluster::Cluster) in memory, or the library's
 //! [`KeyValueStore`](crate::KeyValueStore) with real threads and WAL files in a scratch directory.
-//! Each row gets a new cluster with the same [`Settings`].
+//! Each row gets a new cluster with the same [`Settings`], except that the durable workloads always
+//! fsync.
 //!
 //! Each workload first writes all keys and warms up caches and allocators. This setup is not
 //! measured.

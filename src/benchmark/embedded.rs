@@ -17,7 +17,7 @@ use kvsim_sim::api::Error;
 
 use super::WorkloadRun;
 use super::dataset::Dataset;
-use super::flags::BenchWorkload;
+use super::flags::{BenchWorkload, Target};
 use super::workers::{self, CacheCounts, Failures, Measurement, RunLength, Worker};
 
 /// Measures reads or writes.
@@ -37,7 +37,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     }
 
     let mut workers = Vec::new();
-    for thread in 0..settings.threads {
+    for thread in 0..settings.threads_for(Target::Library, workload) {
         workers.push(StoreWorker {
             workload,
             store: &store,
@@ -166,6 +166,7 @@ fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
         .replicas(config.replicas)
         .vnodes(config.vnodes)
         .store_options(config.store_options())
+        .sync(run.settings.sync_for(run.workload))
         .read_level(config.levels.read)
         .write_level(config.levels.write)
         .build()?;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ValueEnum, value_parser};
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{DEFAULT_MAX_VALUE, MAX_NODES, named_enum};
 use kvsim_sim::cluster::ClusterConfig;
 
@@ -14,7 +15,7 @@ use crate::command::{UsageError, units};
 #[derive(clap::Args, Clone, Debug)]
 #[command(after_long_help = NOTES)]
 pub struct Flags {
-    /// Workloads to run [default: write read mixed]
+    /// Workloads to run [default: write read mixed durable durable_64]
     #[arg(value_enum, value_name = "WORKLOAD")]
     pub workloads: Vec<BenchWorkload>,
 
@@ -83,6 +84,11 @@ named_enum! {
         Addnode = "addnode",
         /// WAL records read at startup (library only)
         Recovery = "recovery",
+        /// Puts that wait for the disk, whatever `--sync` says (library only)
+        Durable = "durable",
+        /// The same from 64 threads
+        #[value(name = "durable_64")]
+        Durable64 = "durable_64",
     }
 }
 
@@ -104,11 +110,16 @@ impl BenchWorkload {
         matches!(self, Self::Read | Self::Mixed)
     }
 
+    /// Returns true if the workload's puts wait for their fsyncs under every `--sync`.
+    pub fn is_durable(self) -> bool {
+        matches!(self, Self::Durable | Self::Durable64)
+    }
+
     fn runs_on(self, target: Target) -> bool {
         match self {
             Self::Write | Self::Read | Self::Mixed => true,
             Self::Addnode => target == Target::Simulated,
-            Self::Recovery => target == Target::Library,
+            Self::Recovery | Self::Durable | Self::Durable64 => target == Target::Library,
         }
     }
 }
@@ -144,7 +155,7 @@ impl Settings {
     pub fn simulated(ops: Option<u64>, cluster: ClusterConfig, format: Format) -> Settings {
         Settings {
             cluster,
-            workloads: DEFAULT_WORKLOADS.map(|workload| (Target::Simulated, workload)).into(),
+            workloads: supported(Target::Simulated, &DEFAULT_WORKLOADS).collect(),
             length: RunLength::new(ops),
             keys: DEFAULT_KEYS,
             value_bytes: DEFAULT_VALUE_BYTES,
@@ -165,14 +176,8 @@ impl Settings {
             &flags.workloads
         };
 
-        let mut workloads = Vec::new();
-        for target in Target::ALL {
-            let supported = selected.iter().filter(|workload| workload.runs_on(target));
-            workloads.extend(supported.map(|&workload| (target, workload)));
-        }
-
         Settings {
-            workloads,
+            workloads: Target::ALL.iter().flat_map(|&target| supported(target, selected)).collect(),
             keys: flags.keys,
             value_bytes: flags.value_size,
             threads: usize::from(flags.threads),
@@ -232,8 +237,16 @@ impl Settings {
 
     /// Returns the number of threads that run a workload.
     pub fn threads_for(&self, target: Target, workload: BenchWorkload) -> usize {
-        let is_single_threaded = target == Target::Simulated || workload == BenchWorkload::Recovery;
-        if is_single_threaded { 1 } else { self.threads }
+        match (target, workload) {
+            (Target::Simulated, _) | (_, BenchWorkload::Recovery) => 1,
+            (_, BenchWorkload::Durable64) => 64,
+            _ => self.threads,
+        }
+    }
+
+    /// Returns the sync policy of a workload.
+    pub fn sync_for(&self, workload: BenchWorkload) -> SyncPolicy {
+        if workload.is_durable() { SyncPolicy::Always } else { self.cluster.sync }
     }
 
     /// Returns the effective number of replicas per key.
@@ -250,6 +263,15 @@ impl Settings {
     pub fn write_quorum(&self) -> usize {
         self.cluster.levels.write.need(self.replicas())
     }
+}
+
+/// Pairs `target` with each of the `workloads` that can run on it.
+fn supported(
+    target: Target,
+    workloads: &[BenchWorkload],
+) -> impl Iterator<Item = (Target, BenchWorkload)> {
+    let workloads = workloads.iter().filter(move |workload| workload.runs_on(target));
+    workloads.map(move |&workload| (target, workload))
 }
 
 fn value_size(text: &str) -> Result<usize, String> {
@@ -270,8 +292,13 @@ the machine was busy.
 See `kvsim guide speed` for the method. To measure the simulated nodes in virtual time, use \
 `kvsim sweep`.";
 
-const DEFAULT_WORKLOADS: [BenchWorkload; 3] =
-    [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed];
+const DEFAULT_WORKLOADS: [BenchWorkload; 5] = [
+    BenchWorkload::Write,
+    BenchWorkload::Read,
+    BenchWorkload::Mixed,
+    BenchWorkload::Durable,
+    BenchWorkload::Durable64,
+];
 /// More than the default cache holds, so that reads both hit and miss.
 const DEFAULT_KEYS: u32 = 10_000;
 const DEFAULT_VALUE_BYTES: usize = 100;

@@ -53,15 +53,9 @@ impl Row<'_> {
         }
     }
 
-    /// Describes the target.
-    fn heading(&self) -> String {
-        match self.target {
-            Target::Simulated => "Simulated cluster (1 thread, in memory)".to_owned(),
-            Target::Library => {
-                let threads = counted(self.settings.threads as u64, "thread");
-                format!("Library ({threads}, files in {})", escape::path(&self.settings.temporary))
-            }
-        }
+    /// Returns true if both rows belong in one table.
+    fn shares_table_with(&self, other: &Row<'_>) -> bool {
+        self.target == other.target && self.workload.is_durable() == other.workload.is_durable()
     }
 
     /// Returns the fields of a JSON result, which are also the columns of the CSV.
@@ -80,7 +74,7 @@ impl Row<'_> {
             "replicas": settings.replicas(),
             "read_quorum": settings.read_quorum(),
             "write_quorum": settings.write_quorum(),
-            "sync": settings.cluster.sync.name(),
+            "sync": settings.sync_for(workload).name(),
             "ops_per_sec": (self.ops_per_second() * 100.0).round() / 100.0,
             "p50_us": self.latency_us(0.50),
             "p99_us": self.latency_us(0.99),
@@ -125,26 +119,49 @@ pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
     };
     let keys = counted(settings.keys.into(), "key");
     let size = counted(settings.value_bytes as u64, "byte");
-    let sync = settings.cluster.sync.name();
 
     let mut out = TextWriter::new(style);
     if cfg!(debug_assertions) {
         out.line("note: this is a debug build, so `cargo run --release` is faster");
     }
     out.line(&format!("Measuring a temporary cluster of {nodes} in wall-clock time."));
-    out.dim(&format!("{keys} of {size}, {replicas}, {quorum}, cache {cache}, sync {sync}"));
+    out.dim(&format!("{keys} of {size}, {replicas}, {quorum}, cache {cache}"));
     out.into_bytes()
 }
 
-/// Returns one table per target. Without rows the text is empty.
+/// Returns one table per target, and one for the durable writes. Without rows the text is empty.
 pub fn text(rows: &[Row<'_>], style: TextStyle) -> Vec<u8> {
     let mut out = TextWriter::new(style);
-    for group in rows.chunk_by(|one, next| one.target == next.target) {
+    for table in rows.chunk_by(Row::shares_table_with) {
         out.row("");
-        out.lead(&group[0].heading());
-        out.table_keeping(MIN_COLUMNS, HEADER, LABEL_COLUMNS, group.iter().map(Row::cells));
+        out.lead(&heading(table));
+        out.table_keeping(MIN_COLUMNS, HEADER, LABEL_COLUMNS, table.iter().map(Row::cells));
+    }
+
+    if Target::ALL.iter().all(|target| rows.iter().any(|row| row.target == *target)) {
+        out.row("");
+        out.dim("The simulator computes every message, so it can be slower than the library.");
     }
     out.into_bytes()
+}
+
+/// Describes what the rows of a table have run on.
+fn heading(table: &[Row<'_>]) -> String {
+    let Row { settings, target, workload, .. } = table[0];
+    let sync = settings.sync_for(workload).name();
+    if target == Target::Simulated {
+        return format!("Simulated cluster (1 thread, sync {sync}, in memory)");
+    }
+
+    let files = escape::path(&settings.temporary);
+    let threads = if workload.is_durable() {
+        let count = |row: &Row<'_>| settings.threads_for(target, row.workload) as u64;
+        let counts: Vec<_> = table.iter().map(|row| counted(count(row), "thread")).collect();
+        counts.join(", then ")
+    } else {
+        counted(settings.threads as u64, "thread")
+    };
+    format!("Library ({threads}, sync {sync}, files in {files})")
 }
 
 /// Returns one object on one line.

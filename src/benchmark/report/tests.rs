@@ -28,21 +28,28 @@ fn page(style: TextStyle) -> String {
 fn table_shows_units_and_engines() {
     let expected = "\
 Measuring a temporary cluster of 5 nodes in wall-clock time.
-100 keys of 100 bytes, 3 replicas, quorum 2, cache 1,000, sync interval
+100 keys of 100 bytes, 3 replicas, quorum 2, cache 1,000
 
-Simulated cluster (1 thread, in memory)
+Simulated cluster (1 thread, sync interval, in memory)
 workload      ops/s              (min to max)  p50 µs  p99 µs  cache hits
 write     1,500,000  (1,200,000 to 1,700,000)    1.50     250
 read      1,500,000  (1,200,000 to 1,700,000)    1.50     250
 mixed     1,500,000  (1,200,000 to 1,700,000)    1.50     250         99%
 addnode   1,500,000         (16.7% of copies)       -       -
 
-Library (2 threads, files in /tmp)
+Library (2 threads, sync interval, files in /tmp)
 workload      ops/s              (min to max)  p50 µs  p99 µs  cache hits
 write     1,500,000  (1,200,000 to 1,700,000)    1.50     250
 read      1,500,000  (1,200,000 to 1,700,000)    1.50     250
 mixed     1,500,000  (1,200,000 to 1,700,000)    1.50     250         99%
 recovery  1,500,000             (WAL records)       -       -
+
+Library (2 threads, then 64 threads, sync always, files in /tmp)
+workload        ops/s              (min to max)  p50 µs  p99 µs  cache hits
+durable     1,500,000  (1,200,000 to 1,700,000)    1.50     250
+durable_64  1,500,000  (1,200,000 to 1,700,000)    1.50     250
+
+The simulator computes every message, so it can be slower than the library.
 ";
     let page = page(TextStyle::default());
     let note = if cfg!(debug_assertions) {
@@ -58,7 +65,7 @@ recovery  1,500,000             (WAL records)       -       -
 fn narrow_terminal_keeps_throughput() {
     let page = page(TextStyle { terminal: true, color: false, width: 40 });
     assert!(page.lines().all(|line| line.chars().count() <= 40), "{page}");
-    assert_eq!(page.matches("1,500,000").count(), 8, "{page}");
+    assert_eq!(page.matches("1,500,000").count(), 10, "{page}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::process::Output;
 use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
-const NAMES: &str = "write read mixed addnode write read mixed recovery";
+const NAMES: &str = "write read mixed addnode write read mixed recovery durable durable_64";
 const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,\
                       write_quorum,sync,ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share,\
                       min_ops_per_sec,max_ops_per_sec,cpu_wait_share";
@@ -58,11 +58,17 @@ fn json_has_all_workloads_and_fields() {
 
         let is_simulated = index < 4;
         assert_eq!(row["engine"], if is_simulated { "sim" } else { "inline" });
-        assert_eq!(row["threads"], if is_simulated || name == "recovery" { 1 } else { 2 });
+        let (threads, sync) = match name {
+            "durable" => (2, "always"),
+            "durable_64" => (64, "always"),
+            _ if is_simulated || name == "recovery" => (1, "interval"),
+            _ => (2, "interval"),
+        };
+        assert_eq!(row["threads"], threads);
         assert_eq!(row["in_flight"], 1);
         assert_eq!(
             (&row["keys"], &row["value_bytes"], &row["sync"]),
-            (&json!(500), &json!(100), &json!("interval"))
+            (&json!(500), &json!(100), &json!(sync))
         );
         assert_eq!(
             [&row["replicas"], &row["read_quorum"], &row["write_quorum"]],
@@ -150,12 +156,13 @@ fn text_shows_table_and_settings() {
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
 
     let page = text(&output.stdout);
-    assert_eq!(workloads(&page), ["write", "read", "mixed", "write", "read", "mixed"]);
+    assert_eq!(workloads(&page).join(" "), "write read mixed write read mixed durable durable_64");
 
     for part in [
         "a temporary cluster of 4 nodes ",
-        "\n500 keys of 30 bytes, 2 replicas, quorum 1, cache 5, sync never\n",
-        "Library (2 threads, files in ",
+        "\n500 keys of 30 bytes, 2 replicas, quorum 1, cache 5\n",
+        "Library (2 threads, sync never, files in ",
+        "Library (2 threads, then 64 threads, sync always, files in ",
     ] {
         assert!(page.contains(part), "{part:?} is not in\n{page}");
     }
@@ -168,8 +175,8 @@ fn text_shows_table_and_settings() {
 
 /// Returns the workload of each row in the tables of a page.
 fn workloads(page: &str) -> Vec<&str> {
-    let tables = page.split("\n\n").filter_map(|paragraph| paragraph.split_once("cache hits\n"));
-    let rows = tables.flat_map(|(_, rows)| rows.lines());
+    let tables = page.split("\n\n").filter_map(|paragraph| paragraph.split_once("\nworkload "));
+    let rows = tables.flat_map(|(_, table)| table.lines().skip(1));
     rows.filter(|row| !is_busy_warning(row)).filter_map(|row| row.split(' ').next()).collect()
 }
 
@@ -184,7 +191,8 @@ fn prompt_uses_current_session_settings() {
     let output = crate::cli::run(script, &["--nodes", "10", "--read", "one"]);
     let page = text(&output.stderr);
     let heading = "of 11 nodes in wall-clock time.\n\
-                   10,000 keys of 100 bytes, 3 replicas, read quorum 1, write quorum 2, cache off,";
+                   10,000 keys of 100 bytes, 3 replicas, read quorum 1, write quorum 2, \
+                   cache off\n";
     assert!(output.status.success(), "{page}");
     assert!(page.contains(heading), "{page}");
     assert_eq!(workloads(&page), ["write", "read", "mixed"]);
