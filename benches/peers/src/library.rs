@@ -34,7 +34,8 @@ pub fn compare(plan: &Plan) -> Result<()> {
     print_head(
         plan,
         &format!(
-            "The library, {keys} keys of {VALUE_BYTES} bytes, {THREADS} threads; keys per second"
+            "The library, {keys} keys of {VALUE_BYTES} bytes, {THREADS} threads, \
+             sync interval; keys per second"
         ),
     );
     let row = |work, rate: fn(&Rates) -> f64| {

@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
 mod data;
+mod durable;
 mod library;
 mod parts;
 mod programs;
@@ -22,10 +23,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use table::Plan;
 
-/// The name of each table, and its default number of keys. The clients of `etcd` choose their own
-/// keys.
-const TABLES: [(&str, u64); 4] =
-    [("prompt", 300_000), ("library", 500_000), ("parts", 1_000_000), ("etcd", 0)];
+/// The name of each table, and its default number of keys. The clients of `durable` and `etcd` run
+/// for a fixed time instead.
+const TABLES: [(&str, u64); 5] =
+    [("prompt", 300_000), ("library", 500_000), ("durable", 0), ("parts", 1_000_000), ("etcd", 0)];
 /// With fewer keys the start of a program or of a thread would take most of the time.
 const MIN_KEYS: u64 = 10_000;
 
@@ -54,6 +55,7 @@ fn main() -> Result<()> {
         match table {
             "prompt" => prompt::compare(&plan, &program()?),
             "library" => library::compare(&plan),
+            "durable" => durable::compare(&plan),
             "parts" => parts::compare(&plan),
             _ => servers::compare_with_etcd(&plan, &program()?),
         }?;

@@ -14,10 +14,7 @@ const ENGINE_CLIENTS: u64 = 16;
 /// Both stores sync a write on a majority before they answer, and read from a majority.
 pub fn compare_with_etcd(plan: &Plan, program: &Path) -> Result<()> {
     let rounds = plan.repeat(|| {
-        Ok([
-            run_clients(program, "--engine kvsim --set sync=always")?,
-            run_clients(program, "--engine etcd")?,
-        ])
+        Ok([run_clients(program, "--engine kvsim")?, run_clients(program, "--engine etcd")?])
     })?;
 
     print_head(

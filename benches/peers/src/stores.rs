@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use kvsim_core::SyncPolicy;
 
 /// The cache of fjall, and those of kvsim's servers together. It has room for two million values.
 const CACHE_BYTES: usize = 512 << 20;
@@ -22,13 +23,15 @@ pub trait Store: Sync + Sized {
     fn has(&self, key: &[u8], expected: &[u8]) -> Result<bool>;
 }
 
-/// Three servers, so every key is in three logs. Reads and writes need a quorum.
+/// Three servers, so every key is in three logs. Reads and writes need a quorum. It runs under
+/// `sync interval`, because fjall does not wait for the disk either.
 impl Store for kvsim_core::KeyValueStore {
     const NAME: &str = "kvsim";
 
     fn open(directory: &Path) -> Result<Self> {
         let names = ["node1", "node2", "node3"];
-        let builder = Self::builder().directory(directory).servers(names);
+        let builder =
+            Self::builder().directory(directory).servers(names).sync(SyncPolicy::Interval);
         Ok(builder.cache_bytes(CACHE_BYTES / names.len()).build()?)
     }
 
@@ -42,9 +45,9 @@ impl Store for kvsim_core::KeyValueStore {
 }
 
 pub struct Fjall {
-    keyspace: fjall::Keyspace,
+    pub keyspace: fjall::Keyspace,
     /// Its background threads end when it is dropped.
-    _database: fjall::Database,
+    pub database: fjall::Database,
 }
 
 impl Store for Fjall {
@@ -53,7 +56,7 @@ impl Store for Fjall {
     fn open(directory: &Path) -> Result<Self> {
         let database = fjall::Database::builder(directory).cache_size(CACHE_BYTES as u64).open()?;
         let keyspace = database.keyspace("data", fjall::KeyspaceCreateOptions::default)?;
-        Ok(Fjall { keyspace, _database: database })
+        Ok(Fjall { keyspace, database })
     }
 
     fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
