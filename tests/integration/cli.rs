@@ -29,6 +29,7 @@ mod platforms;
 mod prompt;
 mod random_kills;
 mod readme;
+mod released_directories;
 mod render;
 mod save;
 mod scenes;
