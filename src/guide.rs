@@ -68,6 +68,7 @@ sections! {
         errors: "what each error code means",
         glossary: "terms, each with a command to try",
         speed: "benchmarks, and a comparison with peers",
+        changelog: "changes that can break a program, and how to upgrade",
     }
     "Internals" {
         architecture: "a map of the code, its design, and what to read first",

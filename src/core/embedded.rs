@@ -147,8 +147,8 @@ impl KeyValueStore {
 
     /// Writes `value` under `key`, replacing any earlier value.
     ///
-    /// When it returns `Ok`, enough replicas for the write level hold the value. Durability depends
-    /// on the [sync policy](Builder::sync).
+    /// When it returns `Ok`, enough replicas for the write level hold the value. With a directory
+    /// they have it on disk, unless you have changed the [sync policy](Builder::sync).
     ///
     /// # Errors
     /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: too few

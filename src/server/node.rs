@@ -1,8 +1,9 @@
 //! `kvsim node`: runs one node of a cluster as a separate process.
 //!
 //! This is the same [`Node`](kvsim_core::node::Node) as in the simulator, with the system clock and
-//! real files. An acknowledged write survives `kill -9` under every sync policy. On graceful
-//! shutdown the node notifies its peers, finishes its operations and fsyncs its WAL.
+//! real files. An acknowledged write survives `kill -9` under every sync policy, and by default
+//! also a power loss. On graceful shutdown the node notifies its peers, finishes its operations and
+//! fsyncs its WAL.
 //!
 //! A single-threaded event loop does all the work, with one group commit per batch of inputs.
 //! Clients and peers reach it over HTTP. Outgoing messages are [`wire`](kvsim_core::protocol::wire)

@@ -720,7 +720,7 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")
         .flags(&[switch("--yes", "replays the session in a data directory without asking")])
-        .on_nodes("start each node with the flag, as in `kvsim node PORT --sync always`")
+        .on_nodes("start each node with the flag, as in `kvsim node PORT --cache-entries 100`")
         .on_engines(
             "start kvsim with `--timeout D`, or with `--set NAME=VALUE` for a setting of the store",
         )

@@ -196,7 +196,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "sync",
         value_name: "POLICY",
-        help: "When to sync logs to disk: `always`, `interval` (every 100 ms) or `never`",
+        help: "When a node syncs its log: `always`, `interval` (every 100 ms) or `never`",
         choices: &SyncPolicy::NAMES,
         change: Change::Stored,
         scope: Scope::Nodes,

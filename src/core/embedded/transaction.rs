@@ -194,8 +194,8 @@ impl Txn<'_> {
 
 impl KeyValueStore {
     /// Runs `body` as a transaction, and returns its result. Its reads and writes are atomic, even
-    /// if the process is killed. Atomicity across a power loss requires
-    /// [`SyncPolicy::Always`](crate::SyncPolicy).
+    /// if the process is killed. Under the default [sync policy](crate::Builder::sync) that also
+    /// holds for a power loss.
     ///
     /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has
     /// failed.
