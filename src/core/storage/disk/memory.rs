@@ -175,13 +175,15 @@ impl Disk for MemoryDisk {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut tree = lock(&self.tree);
         // A file may replace another, but a directory needs a free name.
-        if tree.visible.is_dir(from) {
+        let inode = if tree.visible.is_dir(from) {
             tree.visible.check_free(to)?;
+            Inode::Directory
         } else {
-            tree.visible.file(from)?;
+            let file = tree.visible.file(from)?;
             tree.visible.check_dir(parent(to))?;
-        }
-        tree.change(to, DirChange::RenameFrom(from.to_owned()));
+            Inode::File(file)
+        };
+        tree.change(to, DirChange::RenameFrom(from.to_owned(), inode));
         Ok(())
     }
 
@@ -227,8 +229,8 @@ impl DirTree {
     /// Returns every reference to an inode: visible, durable or pending.
     fn inodes_mut(&mut self) -> impl Iterator<Item = &mut Inode> {
         let pending = self.pending.iter_mut().filter_map(|(_, change)| match change {
-            DirChange::Create(inode) => Some(inode),
-            _ => None,
+            DirChange::Create(inode) | DirChange::RenameFrom(_, inode) => Some(inode),
+            DirChange::Remove => None,
         });
         self.visible.inodes.values_mut().chain(self.durable.inodes.values_mut()).chain(pending)
     }
@@ -240,10 +242,21 @@ enum Inode {
     Directory,
 }
 
+impl Inode {
+    fn is_same(&self, other: &Inode) -> bool {
+        match (self, other) {
+            (Inode::File(file), Inode::File(other)) => Arc::ptr_eq(file, other),
+            (Inode::Directory, Inode::Directory) => true,
+            _ => false,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 enum DirChange {
     Create(Inode),
-    RenameFrom(String),
+    /// Moves this inode from the given name.
+    RenameFrom(String, Inode),
     /// Removes a file, or a directory with everything in it.
     Remove,
 }
@@ -285,7 +298,12 @@ impl DirEntries {
             DirChange::Create(inode) => {
                 self.inodes.insert(name.to_owned(), inode.clone());
             }
-            DirChange::RenameFrom(from) => {
+            DirChange::RenameFrom(from, inode) => {
+                // The name may have gone back to an older file, which no disk would move instead.
+                if !self.inodes.get(from).is_some_and(|found| found.is_same(inode)) {
+                    return;
+                }
+
                 // Entries are kept by their full names, so those inside a directory are renamed
                 // with it.
                 let inside: Vec<_> =
@@ -293,9 +311,8 @@ impl DirEntries {
                 for (old, inode) in inside {
                     self.inodes.insert(format!("{name}{}", &old[from.len()..]), inode);
                 }
-                if let Some(inode) = self.inodes.remove(from) {
-                    self.inodes.insert(name.to_owned(), inode);
-                }
+                self.inodes.remove(from);
+                self.inodes.insert(name.to_owned(), inode.clone());
             }
             DirChange::Remove => {
                 self.inodes.retain(|other, _| other != name && !is_inside(other, name))

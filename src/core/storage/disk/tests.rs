@@ -198,6 +198,24 @@ fn power_loss_may_keep_some_directory_changes() {
     assert_eq!(disk.after_power_loss().dump(), dump(&[("c", "")]));
 }
 
+/// A compaction replaces the temporary file of one that was abandoned.
+#[test]
+fn rename_never_moves_an_older_file_of_the_same_name() {
+    let disk = MemoryDisk::new();
+    disk.plant("log", b"old");
+    disk.plant("temporary", b"abandoned");
+    disk.remove("temporary").unwrap();
+    let file = disk.create("temporary").unwrap();
+    file.append(b"new").and_then(|()| file.sync()).unwrap();
+    disk.rename("temporary", "log").unwrap();
+
+    for (kept, log) in [([false, false, true], "old"), ([false, true, true], "new")] {
+        let mut kept = kept.into_iter();
+        let image = disk.after_kill().after_power_loss_choosing(&mut || kept.next().unwrap());
+        assert_eq!(image.dump()["log"], log.as_bytes());
+    }
+}
+
 #[test]
 fn power_loss_undoes_unsynced_truncate() {
     let disk = MemoryDisk::new();
