@@ -178,6 +178,9 @@ fn find_values<'a>(
             if let Some(key) =
                 keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes())))
             {
+                // A put that had to get above a version from the future is in the log twice, and
+                // its first try loses to that version.
+                log.kept.retain(|(_, earlier)| earlier != key);
                 log.kept.push(((path.clone(), offset), key.as_str()));
             }
         }
@@ -191,4 +194,22 @@ fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; file.size()? as usize];
     file.read_at(0, &mut bytes)?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsim_core::storage::disk::MemoryDisk;
+
+    use super::*;
+
+    #[test]
+    fn first_try_of_a_put_is_no_copy() {
+        let disk = MemoryDisk::new();
+        disk.plant("node1/1.wal", b"<last of a><last of a>.");
+        disk.plant("node2/1.wal", b"<last of a>.");
+        let names = ["node1", "node2"].map(String::from);
+        flip_bits(&disk, &names, &["a".to_owned()].into()).unwrap();
+        assert_eq!(disk.dump()["node1/1.wal"], b"<last of a>=last of a>.");
+        assert_eq!(disk.dump()["node2/1.wal"], b"<last of a>/");
+    }
 }
