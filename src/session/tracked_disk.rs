@@ -4,7 +4,7 @@
 //! [`Disk::sync_dirty_files`] before anything leaves it. These fsyncs are invisible to the nodes:
 //! they cannot change the run, and a simulated power loss still takes the unsynced bytes.
 //!
-//! If any fsync of a file fails, the OS may have dropped writes that the nodes have acknowledged,
+//! If any fsync fails, the OS may have dropped writes that the nodes have acknowledged,
 //! and a later success would prove nothing. The disk then refuses every change and every fsync, so
 //! the session can report nothing more.
 //!
@@ -138,10 +138,6 @@ impl TrackedDisk {
 }
 
 impl DiskState {
-    fn skips_syncs(&self) -> bool {
-        self.skips_syncs.load(Ordering::Acquire)
-    }
-
     /// Fails once an fsync has failed.
     fn check(&self) -> io::Result<()> {
         match self.sync_failure.get() {
@@ -161,19 +157,25 @@ impl DiskState {
         })
     }
 
-    /// Fsyncs the file `name`, unless fsyncs are skipped.
-    fn sync(
+    /// Runs the fsync of the file or directory `name`, unless fsyncs are skipped.
+    fn sync(&self, name: &str, fsync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        if self.skips_syncs.load(Ordering::Acquire) {
+            return self.check();
+        }
+        self.change(fsync).inspect_err(|error| {
+            self.sync_failure.get_or_init(|| format!("{name}: {error}"));
+        })
+    }
+
+    fn sync_file(
         &self,
         name: &str,
         state: &FileState,
         file: io::Result<Arc<dyn DiskFile>>,
     ) -> io::Result<()> {
-        if self.skips_syncs() {
-            return self.check();
-        }
-        state.is_dirty.store(false, Ordering::Release);
-        self.change(|| file?.sync()).inspect_err(|error| {
-            self.sync_failure.get_or_init(|| format!("{name}: {error}"));
+        self.sync(name, || {
+            state.is_dirty.store(false, Ordering::Release);
+            file?.sync()
         })
     }
 }
@@ -233,11 +235,7 @@ impl Disk for TrackedDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        if self.shared.skips_syncs() {
-            Ok(())
-        } else {
-            self.shared.change(|| self.inner.sync_dir(dir))
-        }
+        self.shared.sync(&format!("./{dir}"), || self.inner.sync_dir(dir))
     }
 
     fn sync_dirty_files(&self) -> io::Result<()> {
@@ -246,7 +244,7 @@ impl Disk for TrackedDisk {
         let is_dirty = |(_, state): &(_, &Arc<FileState>)| state.is_dirty.load(Ordering::Acquire);
         let dirty_files: Vec<_> = files.iter().filter(is_dirty).collect();
         let results = map_in_parallel(dirty_files, MAX_PARALLEL_SYNCS, |(name, state)| {
-            self.shared.sync(name, state, self.handle_of(name, state))
+            self.shared.sync_file(name, state, self.handle_of(name, state))
         });
         results.into_iter().collect()
     }
@@ -294,7 +292,7 @@ impl DiskFile for TrackedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.disk.sync(&self.name, &self.state, self.file())
+        self.disk.sync_file(&self.name, &self.state, self.file())
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {

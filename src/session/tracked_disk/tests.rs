@@ -74,11 +74,12 @@ fn failed_sync_ends_all_changes_and_syncs() {
 }
 
 #[test]
-fn failed_sync_of_a_directory_is_reported() {
+fn failed_sync_of_a_directory_is_final() {
     let (disk, below) = tracked();
     disk.sync_dir("").unwrap();
     below.fail_syncs(SyncFault::OnceThenLie);
     assert!(disk.sync_dir("").is_err());
+    assert!(disk.sync_dirty_files().is_err());
 }
 
 const WAL: &str = "node1/00000000000000000001.wal";
