@@ -68,11 +68,18 @@ impl World {
     #[cold]
     fn save_horizon(&mut self, horizon: Time) {
         self.horizon = horizon;
+        let directory = &self.dir.directory;
         // A disk in memory does not outlive the program.
-        if self.dir.directory.is_locked() {
-            // A cluster must serve reads even on a full disk. A failing one is reported when a WAL
-            // needs it.
-            let _ = self.dir.directory.write_checked_note(Note::Clock, &horizon.0.to_string());
+        if !directory.is_locked() {
+            return;
+        }
+
+        // A cluster must serve reads even on a full disk, where the old file gives its space to the
+        // new one. A failing disk is reported when a WAL needs it.
+        let save = || directory.write_checked_note(Note::Clock, &horizon.0.to_string());
+        if let Err(StorageError::DiskFull { .. }) = save() {
+            let _ = directory.disk.remove(Note::Clock.name());
+            let _ = save();
         }
     }
 }

@@ -52,6 +52,22 @@ fn skewed_timestamps_do_not_move_the_clock() {
     assert_eq!(KilledSession::after(skewed).reopen(), (2, Some("red".to_owned())));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn clock_is_saved_on_a_full_disk() {
+    let Some(disk) = crate::processes::world::SmallDisk::mount(1) else { return };
+    let run = |commands: &str| {
+        let mut command = kvsim(Path::new("."));
+        command.arg("--data-dir").arg(disk.directory()).args(["-c", commands]);
+        text(&command.output().expect("the program").stdout)
+    };
+    run("put apple red --ttl 5s");
+    disk.fill();
+    assert!(run("advance 10s; get apple -q").ends_with("(nil)\n"));
+    disk.make_room();
+    assert_eq!(run("get apple -q"), "(nil)\n");
+}
+
 /// A wait may purge a key that expires during it, so the clock must not resume before its end.
 #[test]
 fn kill_during_a_wait_resumes_at_its_end() {
