@@ -47,7 +47,7 @@ use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
 use super::{CtrlC, Session};
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
-use crate::command::numbers::{duration_literal, plural};
+use crate::command::numbers::duration_literal;
 use crate::command::settings::{self, Overrides};
 use crate::command::{
     self, Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
@@ -284,15 +284,9 @@ impl Session for Simulation {
     fn close(self: Box<Self>) -> Result<Option<String>, CommandError> {
         let Some(directory) = self.directory else { return Ok(None) };
         directory.check_usable()?;
-        let nodes = self.player.cluster.members().len();
-        let synced_logs = self.player.cluster.close()?;
-        let rest = if synced_logs < nodes {
-            let logs = plural(nodes - synced_logs, "log");
-            format!(", but {logs} could not be synced (down or stopped)")
-        } else {
-            String::new()
-        };
-        Ok(Some(format!("The data is saved in {}{rest}.", directory.name())))
+        // The log of a node that is down needs no closing: its real file is synced before output.
+        self.player.cluster.close()?;
+        Ok(Some(format!("The data is saved in {}.", directory.name())))
     }
 }
 

@@ -366,9 +366,9 @@ impl Cluster {
             .expect("only the callback can stop a check")
     }
 
-    /// Fsyncs and closes every healthy WAL, and returns how many there were.
+    /// Fsyncs and closes every healthy WAL.
     #[doc(hidden)]
-    pub fn close(self) -> Result<usize, Error> {
+    pub fn close(self) -> Result<(), Error> {
         let closed = self.world.seal_logs();
         self.world.save_marks();
         self.world.note_closed();

@@ -98,6 +98,6 @@ impl Rig<'_> {
 
     /// Fsyncs and closes every healthy WAL. The nodes keep running.
     pub fn seal_logs(&mut self) -> Result<(), Error> {
-        self.world.seal_logs().map(drop)
+        self.world.seal_logs()
     }
 }

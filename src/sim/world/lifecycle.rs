@@ -271,25 +271,19 @@ impl World {
         notes
     }
 
-    /// Syncs and closes every log that has not failed, and returns their number. The nodes keep
-    /// running.
+    /// Syncs and closes every log that has not failed. The nodes keep running.
     ///
     /// # Errors
     /// The first failure. The other logs are sealed nevertheless.
-    pub(crate) fn seal_logs(&self) -> Result<usize, Error> {
-        let mut results = Vec::new();
+    pub(crate) fn seal_logs(&self) -> Result<(), Error> {
+        let mut result = Ok(());
         for (_, process) in self.hosts.processes() {
             let store = process.replica().store();
             if store.failure().is_none() {
-                results.push(self.seal(store));
+                result = result.and(self.seal(store));
             }
         }
-
-        let count = results.len();
-        for result in results {
-            result?;
-        }
-        Ok(count)
+        Ok(result?)
     }
 
     /// Syncs a log, and ends it with a clock record and a close record.

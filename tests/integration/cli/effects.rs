@@ -81,7 +81,7 @@ fn exit_delivers_writes_and_hints() {
 #[test]
 fn exit_ends_clients_and_transactions_and_leaves_killed_nodes() {
     let commands = "kill node3; clients 5; advance 10ms; begin; put apple red";
-    let said = ["requests succeeded", "t1 was not committed", "but 1 log could not be synced"];
+    let said = ["requests succeeded", "t1 was not committed", "The data is saved in d.\n"];
     assert_sessions(&[], [(commands, &said), ("get apple; leader", &["(nil)", "is the leader"])]);
 }
 

@@ -76,7 +76,7 @@ fn data_survives_clean_reopen() {
     let first = cluster.put("k", "old", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     let closed_at = cluster.now();
-    assert_eq!(cluster.close().unwrap(), 3);
+    cluster.close().unwrap();
 
     let (mut cluster, opened) = reopen(&config, &disk);
     assert!(!opened.is_new);
@@ -563,7 +563,7 @@ fn directory_keeps_its_settings() {
     cluster.remove_node("node1").unwrap();
     assert!(!path.join("node1").exists());
     assert_sound(&mut cluster);
-    assert_eq!(cluster.close().unwrap(), 2);
+    cluster.close().unwrap();
 }
 
 #[test]

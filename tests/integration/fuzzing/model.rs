@@ -322,9 +322,7 @@ impl Model {
         self.story += "exit\n";
         if self.options.directory.is_some() {
             let closing = outputs.concat().pop().unwrap().to_string();
-            let is_synced = closing.contains("The data is saved in")
-                && !closing.contains("could not be synced");
-            assert!(is_synced, "{closing}\n{}", self.story);
+            assert!(closing.contains("The data is saved in"), "{closing}\n{}", self.story);
         }
     }
 
