@@ -138,9 +138,18 @@ pub fn text(rows: &[Row<'_>], style: TextStyle) -> Vec<u8> {
         out.table_keeping(MIN_COLUMNS, HEADER, LABEL_COLUMNS, table.iter().map(Row::cells));
     }
 
+    let mut remarks = Vec::new();
+    if rows.iter().any(|row| row.workload.is_durable()) {
+        remarks.push("The library defaults to sync always, where a put waits for the disk.");
+    }
     if Target::ALL.iter().all(|target| rows.iter().any(|row| row.target == *target)) {
+        remarks.push("The simulator computes every message, so it can be slower than the library.");
+    }
+    if !remarks.is_empty() {
         out.row("");
-        out.dim("The simulator computes every message, so it can be slower than the library.");
+    }
+    for remark in remarks {
+        out.dim(remark);
     }
     out.into_bytes()
 }

@@ -49,6 +49,7 @@ workload        ops/s              (min to max)  p50 µs  p99 µs  cache hits
 durable     1,500,000  (1,200,000 to 1,700,000)    1.50     250
 durable_64  1,500,000  (1,200,000 to 1,700,000)    1.50     250
 
+The library defaults to sync always, where a put waits for the disk.
 The simulator computes every message, so it can be slower than the library.
 ";
     let page = page(TextStyle::default());

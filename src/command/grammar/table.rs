@@ -503,8 +503,9 @@ pub static SPECS: &[Spec] = &[
         .on_nodes("kill the node's process with `kill -9 PID` in your shell")
         .flags(KILL_FLAGS)
         .summary(
-            "Kills a node's process. Its log stays on disk. After `--power-loss`, a node cannot \
-             know whether it lost writes, even if its log was synced.",
+            "Kills a node's process. Its log stays on disk. `--power-loss` deletes writes that \
+             the simulated node has not synced, also in a data directory. The node cannot know \
+             afterwards whether it has lost any.",
         )
         .example("kill node2")
         .build(build::kill),
