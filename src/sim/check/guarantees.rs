@@ -6,7 +6,7 @@
 //! find at least its bound. A write must get a version above its bound if the bound is from the
 //! future. Some faults excuse both, and the [`AckHistory`] knows which data they have destroyed.
 
-use kvsim_core::node::ClientAnswer;
+use kvsim_core::node::{ClientAnswer, ClientOp, ClientRequest};
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hlc::is_from_future;
 use kvsim_core::protocol::operation::Outcome;
@@ -19,6 +19,28 @@ use crate::world::World;
 use crate::world::clients::PendingClient;
 
 impl Checkers {
+    /// KV-3: notes the bound of an operation that starts.
+    pub(super) fn note_bound(
+        &mut self,
+        world: &World,
+        id: OperationId,
+        request: &ClientRequest,
+        has_held: HasHeld,
+    ) {
+        let Checkers { values, acks, removed_by_force, .. } = self;
+        let key = &request.key;
+        values.on_request(id.0, key, request.level);
+
+        // By the time of the answer, a survivor may have a newer write that the read could not see.
+        if let ClientOp::Get | ClientOp::Change { .. } = request.op
+            && world.topology.stage().is_some()
+            && let Some(bound) = values.settled_before(id.0)
+            && is_being_removed(world, acks, removed_by_force, (key, bound), has_held)
+        {
+            values.forget_bound(id.0);
+        }
+    }
+
     /// KV-3: checks that the version which a read has `found` is not stale.
     pub(crate) fn on_found(
         &mut self,

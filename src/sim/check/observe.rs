@@ -75,7 +75,7 @@ impl Checkers {
             }
 
             // A client's operation: it is sent, the coordinator decides, the client gets the reply.
-            Observation::Requested { id, client } => self.on_requested(world, id, client),
+            Observation::Requested { id, client } => self.on_requested(world, id, client, has_held),
             Observation::Decided { node, answer } => self.on_decided(world, node, answer, has_held),
             Observation::Answered { id, client, .. } => {
                 self.acks.anomalies.on_answered(id);
@@ -125,9 +125,15 @@ impl Checkers {
     }
 
     /// Notes the writes that have ended when an operation starts, to check its result against them.
-    fn on_requested(&mut self, world: &World, id: OperationId, client: &PendingClient) {
+    fn on_requested(
+        &mut self,
+        world: &World,
+        id: OperationId,
+        client: &PendingClient,
+        has_held: HasHeld,
+    ) {
         let request = &client.request;
-        self.values.on_request(id.0, &request.key, request.level);
+        self.note_bound(world, id, request, has_held);
         if let ClientOp::Get | ClientOp::Change { .. } = request.op {
             self.acks.start_read(id, &request.key);
         }

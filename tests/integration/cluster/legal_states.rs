@@ -473,16 +473,7 @@ fn clear_may_refuse_puts_before_its_topology_is_logged() {
 #[test]
 fn read_may_miss_write_of_an_abandoned_ring() {
     for (replicas, is_watched) in [(3, true), (3, false), (1, true), (1, false)] {
-        let mut cluster = running(2, ClusterConfig { replicas, ..ClusterConfig::default() });
-        cluster.watch(is_watched);
-        let key = key_of(&cluster, NodeId(2));
-        cluster.start_remove_node("node2").unwrap();
-        play_until(&mut cluster, |world| stage_on(world, 2) == Some(Stage::Retiring));
-        cluster.pause("node2").unwrap();
-        cluster.put(&key, "lost", &via("node1", Level::Quorum)).unwrap();
-        cluster.kill("node1").unwrap();
-        cluster.resume("node2").unwrap();
-
+        let (mut cluster, key) = with_write_only_on_dead_node1(replicas, is_watched);
         let names = vec!["node1".to_owned()];
         let mut removal =
             cluster.start_admin(AdminCommand::RemoveNodes { names, force: true }).unwrap();
@@ -497,6 +488,43 @@ fn read_may_miss_write_of_an_abandoned_ring() {
         assert_eq!(cluster.world_view().anomalies().lost_writes, 1);
         assert_eq!(cluster.check().violations, [], "{replicas} replicas, watched: {is_watched}");
     }
+}
+
+/// KV-3: the survivor gets a newer write after it has served such a read, but before the answer.
+#[test]
+fn later_write_does_not_restore_a_removed_one_for_a_running_read() {
+    let (mut cluster, key) = with_write_only_on_dead_node1(3, true);
+    let names = vec!["node1".to_owned()];
+    let mut removal =
+        cluster.start_admin(AdminCommand::RemoveNodes { names, force: true }).unwrap();
+    let is_served_alone = |cluster: &Cluster| {
+        let topology = cluster.world_view().topology;
+        topology.stage() == Some(Stage::Retiring) && !topology.record().dead.is_empty()
+    };
+    while !is_served_alone(&cluster) {
+        assert!(removal.poll(&mut cluster).is_pending() && cluster.step());
+    }
+
+    let options = via("node2", Level::Quorum);
+    let read = cluster.start_get(&key, &options).unwrap();
+    cluster.start_put(&key, "later", &options).unwrap();
+    let OpReport::Read(read) = cluster.wait(read).unwrap() else { panic!("a get reads") };
+    assert_eq!(read.value, None);
+    assert_eq!(cluster.check().violations, []);
+}
+
+/// Returns a cluster whose `node1` has died as the only holder of a quorum write, and that key.
+fn with_write_only_on_dead_node1(replicas: u8, is_watched: bool) -> (Cluster, String) {
+    let mut cluster = running(2, ClusterConfig { replicas, ..ClusterConfig::default() });
+    cluster.watch(is_watched);
+    let key = key_of(&cluster, NodeId(2));
+    cluster.start_remove_node("node2").unwrap();
+    play_until(&mut cluster, |world| stage_on(world, 2) == Some(Stage::Retiring));
+    cluster.pause("node2").unwrap();
+    cluster.put(&key, "lost", &via("node1", Level::Quorum)).unwrap();
+    cluster.kill("node1").unwrap();
+    cluster.resume("node2").unwrap();
+    (cluster, key)
 }
 
 /// MOVE-2: in the last stage of a join, a write at level one reaches only the old owner. Then an

@@ -38,6 +38,11 @@ impl ValueChecker {
         self.bounds.retain(|_, bound| !lost.contains(bound));
     }
 
+    /// Lets an operation miss its bound.
+    pub(crate) fn forget_bound(&mut self, operation: u64) {
+        self.bounds.remove(&operation);
+    }
+
     /// Returns the bound of an operation: the key's newest settled version when it began.
     pub(crate) fn settled_before(&self, operation: u64) -> Option<Version> {
         self.bounds.get(&operation).copied()
