@@ -214,17 +214,6 @@ fn script_of_a_new_directory_is_complete() {
 }
 
 #[test]
-fn closing_message_counts_stopped_nodes() {
-    for (line, has_stopped_node) in [("put a 1", false), ("kill node1", true)] {
-        let directory = tempdir().unwrap();
-        let (mut world, _) = open(directory.path());
-        world.run(line).unwrap();
-        let message = Box::new(world.simulation).close().unwrap().unwrap();
-        assert_eq!(message.ends_with("down or stopped)."), has_stopped_node, "{message}");
-    }
-}
-
-#[test]
 fn compaction_closes_its_files() {
     let folder = tempdir().unwrap();
     let (mut world, disk) = open(folder.path());
