@@ -80,7 +80,7 @@ fn search(bug: Bug) -> Search {
         Bug::B25 => scene(scenarios::stale_minority),
         Bug::B27 => Search::Test("storage::wal::tests::failed_sync_is_never_retried"),
         Bug::B30 => {
-            Search::Test("storage::wal::recovery::tests::recovery_survives_repeated_crashes")
+            Search::Test("storage::wal::tests::compaction::compaction_is_atomic_across_crashes")
         }
         Bug::B33 => runs(Profile::Network, 200, 50),
         Bug::B34 => scene(scenarios::noise),
@@ -120,7 +120,7 @@ fn search(bug: Bug) -> Search {
         }
         Bug::L81 => runs(Profile::Network, 20, 50),
         Bug::L82 => runs(Profile::Transactions, 20, 600),
-        Bug::L83 => runs(Profile::Network, 20, 600),
+        Bug::L83 => runs(Profile::Network, 20, 3_000),
         Bug::L23 => runs(Profile::Membership, 300, 200),
         Bug::L90 | Bug::L95 | Bug::L96 => runs(Profile::Membership, 300, 200),
         Bug::L97 => runs(Profile::Membership, 1_000, 1_000),
