@@ -137,7 +137,13 @@ impl Watcher {
             let (_, key, confirmation) = confirmations.unanswered.swap_remove(index);
             let (version, _) = confirmation;
             if reply.is_ok() {
-                confirmations.confirm(&key, confirmation, world);
+                // A damaged node takes a version that its lost floors would have refused, and its
+                // restore then drops that version as deleted.
+                if confirmations.was_damaged && Some(version) <= self.floor {
+                    confirmations.on_held(&key, Some(version));
+                } else {
+                    confirmations.confirm(&key, confirmation, world);
+                }
                 if self.lacks(world, node, &key, confirmation) {
                     let subject = format!("confirms a write of {}", shown(&key));
                     self.findings.push(missing_version(
