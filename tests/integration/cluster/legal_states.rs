@@ -583,3 +583,37 @@ fn key_of(cluster: &Cluster, node: NodeId) -> String {
     let is_owned = |key: &String| topology.is_replica(node, Key::new(key).unwrap().token());
     (0..).map(|number| format!("key{number}")).find(is_owned).unwrap()
 }
+
+/// KV-2: a wrong clock dates a put before the last repair, so only a joiner takes it. The join
+/// aborts, and hands it back to node2, which has lost its floors with its files. The restore of
+/// node2 must drop such a version, because it may be that of a deleted key.
+#[test]
+fn restore_drops_a_version_below_the_floors_that_the_node_had_lost() {
+    let is_dropped_again = |seed| {
+        let mut cluster = running(2, ClusterConfig { replicas: 5, ..recovering(seed) });
+        cluster.advance(Duration::from_secs(10));
+        for key in 0..50 {
+            cluster.delete(key.to_string(), &at(Level::All)).unwrap();
+        }
+        cluster.advance(Duration::SECOND);
+        cluster.repair().unwrap();
+
+        cluster.start_add_node("node3", 1.0).unwrap();
+        // The first page would give the joiner its floors.
+        delay_first(&mut cluster, "node3", MessageKind::Absorb, Duration::SECOND);
+        play_until(&mut cluster, |world| stage_on(world, 3) == Some(Stage::Copying));
+        run_line(&mut cluster, "skew all -1h").unwrap();
+        cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
+        drop(cluster.without_waiting(|cluster| cluster.restart("node2")));
+        drop(cluster.start_put(KEY, "value", &via("node1", Level::Quorum)));
+
+        let mut was_handed_back = false;
+        let end = cluster.now() + Duration::from_secs(20);
+        while cluster.now() < end && cluster.step() {
+            was_handed_back |= version_on(&cluster.world_view(), 2).is_some();
+        }
+        assert_eq!(cluster.check().violations, [], "seed {seed}");
+        was_handed_back && version_on(&cluster.world_view(), 2).is_none()
+    };
+    assert!((1..20).any(is_dropped_again));
+}
