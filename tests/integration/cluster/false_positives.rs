@@ -5,7 +5,7 @@
 
 use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy};
-use kvsim_campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use kvsim_campaign::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use kvsim_campaign::seed_run::{SeedOutcome, play};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
@@ -141,6 +141,42 @@ fn damaged_founder_strands_only_early_join() {
     let mut stranded: Vec<bool> = stranded.collect();
     stranded.dedup();
     assert!(stranded.ends_with(&[true, false]), "{stranded:?}");
+}
+
+/// node3 misses a put, and then the faults leave no intact member. A plan that has turned periodic
+/// repair off must not expect equal replicas after the reopening without it.
+#[test]
+fn stranded_cluster_is_reopened_with_repair() {
+    let kill = |number| Nemesis(NemesisOp::Kill { node: node(number), power_loss: false });
+    let put = PlanRequest {
+        key: "dquorum0".to_owned(),
+        level: Level::Quorum,
+        via: Some(node(1)),
+        op: PlanOp::Put(1, None),
+    };
+    let is_stranded = |seed: &u64| {
+        let steps = vec![
+            Advance(Duration::from_secs(3)),
+            kill(3),
+            PlanStep::Request(put.clone()),
+            Advance(Duration::SECOND),
+            kill(1),
+            Nemesis(NemesisOp::Leave { nodes: vec![node(1), node(3)], force: true }),
+            Advance(Duration::from_millis(*seed)),
+            damage(2, DiskCorruption::Rot),
+        ];
+        let mut config = ClusterConfig { nodes: 3, seed: *seed, ..recovering() };
+        config.hints.capacity = 0;
+        let mut test_options = TestOptions::default();
+        test_options.agents.repair_every = Duration::from_secs(100_000);
+
+        let only = Some(Mechanism::Repair);
+        let plan = SeedPlan { config, test_options, steps, outage: None, damages_all: false, only };
+        let outcome = play(&plan);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        outcome.is_stranded
+    };
+    assert!((0..20).filter(is_stranded).count() > 0);
 }
 
 /// The only voter loses its vote only when the other node has noticed the backup.
