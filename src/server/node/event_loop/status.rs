@@ -132,9 +132,9 @@ impl NodeLoop {
             Some(NodeOutage::Joining) => NodeState::Joining,
             Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => NodeState::Recovering,
             // Its join was aborted, and it is about to try again.
-            Some(NodeOutage::Removed) | None if !self.is_member && !self.is_in_next_ring() => {
-                NodeState::Joining
-            }
+            // Gossip may tell it so before the topology does.
+            Some(NodeOutage::Removed) if !self.is_member => NodeState::Joining,
+            None if !self.is_member && !self.is_in_next_ring() => NodeState::Joining,
             Some(NodeOutage::Removed) => NodeState::Leaving,
             Some(NodeOutage::ShuttingDown) => NodeState::Stopping,
             // A node serves while it hands over its keys.
