@@ -33,7 +33,7 @@ pub(super) fn changed(out: &mut TextWriter, SettingChange { old, new, effects }:
     }
     // Changing the policy syncs the logs. If some could not be synced, a note names them instead.
     if new.setting.name == "sync" && effects.notes.is_empty() {
-        out.dim("The logs were synced first, so earlier writes survive a power loss.");
+        out.dim("The logs were synced first, so earlier writes survive `kill --power-loss`.");
     }
 }
 

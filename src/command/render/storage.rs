@@ -131,7 +131,7 @@ fn records_at_risk(out: &mut TextWriter, report: &LogReport) {
         ));
     }
     if synced < written {
-        out.line(&format!("A power loss now could lose {}.", record_range(synced, appended)));
+        out.line(&format!("`kill --power-loss` could lose {}.", record_range(synced, appended)));
         out.dim(&match report.state {
             NodeState::Paused | NodeState::ReadOnly | NodeState::Stopped => {
                 format!("{} does not sync while it is {}.", report.node, report.state.name())
