@@ -6,7 +6,9 @@
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, KeyChange, Level, Violation};
-use kvsim_sim::api::{AdminCommand, DiskFault, HealScope, KeyAction, KeyRequest, RequestOptions};
+use kvsim_sim::api::{
+    AdminCommand, DiskCorruption, DiskFault, HealScope, KeyAction, KeyRequest, RequestOptions,
+};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 /// Three nodes, of which each holds everything, and somebody who sees every event.
@@ -196,6 +198,23 @@ pub(crate) fn forced_removal_while_survivor_is_down(seed: u64) -> Vec<Violation>
     drop(cluster.restart(&stale));
     drop(cluster.force_remove_node(&dead));
     drop(cluster.get("key", &via(&stale)));
+    verdict(cluster)
+}
+
+/// L107: a node loses its files, and with them a floor. It gets a version above that floor back.
+pub(crate) fn restore_after_damage(seed: u64) -> Vec<Violation> {
+    let config = ClusterConfig { seed, nodes: 3, recover_prefix: true, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).expect("a valid cluster");
+    cluster.watch(true);
+    cluster.advance(LONGER_THAN_AN_ELECTION);
+    drop(cluster.delete("key", &via("node1")));
+    cluster.advance(LONGER_THAN_A_DEADLINE);
+    drop(cluster.repair());
+    drop(cluster.put("key", "value", &via("node1")));
+
+    drop(cluster.rig().damage_disk("node3", DiskCorruption::Wiped));
+    drop(cluster.restart("node3"));
+    cluster.advance(LONGER_THAN_A_DEATH * 3);
     verdict(cluster)
 }
 
