@@ -574,6 +574,16 @@ impl AckHistory {
         }
     }
 
+    /// Notes that the cluster has gone back to `epoch`, and will use the later epochs again. Their
+    /// writes then count as made before all further ring changes.
+    pub(crate) fn on_epochs_reused(&mut self, epoch: Epoch) {
+        for (_, history) in self.keys.iter_mut() {
+            if let Some(AckedWrite { guarantee: Some((written_at, _)), .. }) = &mut history.acked {
+                *written_at = epoch.min(*written_at);
+            }
+        }
+    }
+
     /// Notes that `node` was removed with all its data. `remaining` has the newest version of each
     /// key on the other nodes.
     ///

@@ -100,6 +100,10 @@ impl Checkers {
 
             // Ring changes and repairs.
             Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
+            Observation::Founded => {
+                self.acks.on_epochs_reused(world.topology.epoch());
+                self.last_full_repair = None;
+            }
             // Until a gainer hears that its change has aborted, late puts give it copies to drop.
             Observation::Reported { node, event: NodeEvent::Adopted }
                 if world.hosts.topology_at(node).is_some_and(|it| it.stage().is_none()) =>

@@ -359,3 +359,32 @@ fn healing_waits_for_witness_of_bit_rot() {
     };
     assert!((1..10).any(is_noticed));
 }
+
+/// A lone node that loses its topology uses epochs again. A write of an earlier ring change then
+/// has the epoch of a later one, whose new owner never saw it.
+#[test]
+fn write_of_a_forgotten_epoch_is_not_part_of_a_change() {
+    let join = |number| Nemesis(Join(node(number), 1.0, None));
+    let leave = |number| Nemesis(NemesisOp::Leave { nodes: vec![node(number)], force: false });
+    let pause = Advance(Duration::from_secs(2));
+    let sides = vec![vec![node(1)], vec![node(3)]];
+    let cut_off = Nemesis(NemesisOp::Fault(Fault::Partition { sides, is_one_way: false }));
+
+    for seed in 1..=20 {
+        let moment = Advance(Duration::from_millis(15 + seed % 3));
+        let mut steps = vec![pause.clone(), join(2), pause.clone(), leave(2), moment.clone()];
+        steps.extend([request("all0", PlanOp::Put(1, None)), pause.clone(), pause.clone()]);
+        // A compaction puts the write before the topology, so that damage can part them.
+        steps.extend((2..200).map(|number| request("all1", PlanOp::Put(number, None))));
+        steps.extend([pause.clone(), damage(1, DiskCorruption::Rot), Nemesis(Restart(node(1)))]);
+        steps.extend([pause.clone(), join(3), pause.clone()]);
+        steps.extend([leave(1), moment, cut_off.clone(), PlanStep::Check]);
+
+        let config = ClusterConfig { nodes: 1, vnodes: 4, seed, ..recovering() };
+        let mut test_options = TestOptions { segment_bytes: 2_048, ..TestOptions::default() };
+        test_options.agents.repair_every = Duration::from_secs(3);
+        let plan =
+            SeedPlan { config, test_options, steps, outage: None, damages_all: false, only: None };
+        assert_eq!(play(&plan).violation, None, "seed {seed}");
+    }
+}
