@@ -208,7 +208,13 @@ impl Put {
             PutState::Open if !self.timed_out && now >= self.retry_at => {
                 // Resending is safe because replicas keep the newest version, so a duplicate
                 // changes nothing.
-                self.write.retry();
+                if self.is_hidden && self.may_restart() {
+                    // The replies so far must keep counting. On a slow network, those of a whole
+                    // quorum may never fall between two retries.
+                    self.write.retry_silent();
+                } else {
+                    self.write.retry();
+                }
                 self.has_waited = true;
                 self.retry_at = now + RETRY_EVERY;
             }

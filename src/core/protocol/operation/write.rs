@@ -109,9 +109,14 @@ impl QuorumWrite {
     }
 
     /// Resends to the silent replicas, and now also sends to those believed dead.
-    pub fn retry(&mut self) {
+    pub fn retry_silent(&mut self) {
         self.progress.retry();
         self.send_to(|_| true);
+    }
+
+    /// Like [`QuorumWrite::retry_silent`], but also asks the replicas whose floor has refused.
+    pub fn retry(&mut self) {
+        self.retry_silent();
 
         // If one replica has the entry, a repair may have copied it to a replica whose floor
         // refused it earlier. That replica may now acknowledge.
