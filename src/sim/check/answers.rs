@@ -182,7 +182,7 @@ impl Checkers {
         // The client may have given up already. The ack history needs the write anyway, so it was
         // recorded above.
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
-        self.check_not_hidden(world, node, answer, client.started);
+        self.check_not_hidden(world, node, answer, client.started, has_held);
 
         // Check the read, if there was one. A conditional write whose condition has failed returns
         // the current value, so it counts as a read.

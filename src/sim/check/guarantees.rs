@@ -68,6 +68,7 @@ impl Checkers {
         node: NodeId,
         answer: &ClientAnswer,
         started: Time,
+        has_held: HasHeld,
     ) {
         let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
         let Some(bound) = self.values.settled_before(answer.operation.0) else { return };
@@ -82,8 +83,11 @@ impl Checkers {
         // this write, they may have answered while `bound` still looked current.
         let is_future =
             is_from_future(bound, world.now_at(node)) && world.faults.clock_set_back < started;
-        // Second, they still had `bound`: the ack history expects it, and no node may have lost it.
-        let is_expected = self.acks.newest(&answer.key).is_some_and(|write| write.version >= bound);
+        // Second, they still had `bound`: the ack history expects it, no forced removal is taking
+        // it, and no node may have lost it.
+        let Checkers { acks, removed_by_force, .. } = &*self;
+        let is_expected = acks.newest(&answer.key).is_some_and(|write| write.version >= bound)
+            && !is_being_removed(world, acks, removed_by_force, (&answer.key, bound), has_held);
         let may_have_lost =
             |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, bound);
         if is_future && is_expected && !world.hosts.names().keys().any(may_have_lost) {

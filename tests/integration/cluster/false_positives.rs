@@ -10,8 +10,10 @@ use kvsim_campaign::seed_run::{SeedOutcome, play};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_core::types::{CacheMode, Duration, Limits};
-use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
-use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::api::{AdminCommand, DiskCorruption, Fault, KillStage, MessageKind};
+use kvsim_sim::cluster::{
+    AdminJob, Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent,
+};
 
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
@@ -387,4 +389,38 @@ fn write_of_a_forgotten_epoch_is_not_part_of_a_change() {
             SeedPlan { config, test_options, steps, outage: None, damages_all: false, only: None };
         assert_eq!(play(&plan).violation, None, "seed {seed}");
     }
+}
+
+/// The only two replicas with a version from the future are being removed by force. No node can
+/// tell a put of that version, and it hides nothing, because it is lost.
+#[test]
+fn version_that_is_being_removed_hides_no_put() {
+    let mut acknowledged = 0;
+    for seed in 1..=5 {
+        let config = ClusterConfig { nodes: 7, vnodes: 1, seed, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.watch(true);
+        cluster.advance(Duration::from_secs(3));
+        let [fast, other, stale] = cluster.locate("key").unwrap().replicas.try_into().unwrap();
+        let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..Default::default() };
+
+        cluster.skew(&fast, 3_600_000_000).unwrap();
+        cluster.kill(&stale).unwrap();
+        cluster.put("key", "early", &via(&fast)).unwrap();
+        cluster.kill(&fast).unwrap();
+        cluster.kill(&other).unwrap();
+        cluster.restart(&stale).unwrap();
+        cluster.advance(Duration::from_secs(10));
+
+        let removal = AdminCommand::RemoveNodes { names: vec![fast, other], force: true };
+        AdminJob::launch(&mut cluster, removal).unwrap();
+        // Until the last stage, a put needs a quorum of the old replicas too.
+        let deadline = cluster.now() + Duration::from_secs(20);
+        while cluster.put("key", "late", &via(&stale)).is_err() {
+            assert!(cluster.step() && cluster.now() < deadline, "seed {seed}");
+        }
+        acknowledged += u32::from(cluster.inspect().is_changing());
+        assert_eq!(cluster.check().violations, [], "seed {seed}");
+    }
+    assert!(acknowledged > 0);
 }
