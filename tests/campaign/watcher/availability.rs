@@ -11,8 +11,8 @@
 //! it cannot take a new one because a client may have read it. If the clocks are then set back, the
 //! floor is from the future and the write does take a new version, perhaps too late. A write that
 //! no replica has applied does take a new one, and may fail only if each of its versions is
-//! overtaken. An update is not judged once it has waited for another, or needed a second ballot:
-//! that uses up its time. Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`].
+//! overtaken or hidden. An update is not judged once it has waited for another, or needed a second
+//! ballot: that uses up its time. Nor is a read, if it asks no more replicas within [`MAX_HEDGE`].
 //! A replica that was overloaded or shed a request during the operation does not count. A slow link
 //! still delivers old answers after it has healed. They look like a long queue, to which no
 //! coordinator sends a request again, so an operation that gets such an answer must succeed only
@@ -54,7 +54,9 @@ impl Watcher {
         let is_overtaken = overtaken
             .zip(answer.written.as_ref())
             .is_some_and(|(all, last)| all.contains_key(&last.version));
-        let times_overtaken = overtaken.map_or(0, BTreeMap::len);
+        // A version that one from the future has hidden uses up a restart too.
+        let times_overtaken =
+            overtaken.map_or(0, BTreeMap::len) + usize::from(answer.retried_for_skew);
         let half_time = started + world.config.timeout / 2;
         let was_refused_late =
             overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));

@@ -358,6 +358,10 @@ fn put_may_fail_if_each_of_its_versions_is_overtaken() {
         is_unavailable(&mut cluster, &answer, started, &versions[1..]),
         "it could have taken another version"
     );
+
+    answer.retried_for_skew = true;
+    assert!(!is_unavailable(&mut cluster, &answer, started, &versions[1..]), "one was hidden");
+    assert!(is_unavailable(&mut cluster, &answer, started, &versions[2..]));
 }
 
 /// A floor overtakes a put. The clocks step back just before its deadline, so its new version has
