@@ -125,6 +125,9 @@ struct SpecialWrites {
     rewritten: Vec<Deadline<Version>>,
     /// The newest write that may or may not have taken effect.
     indeterminate: Option<TimedWrite>,
+    /// The version of an acknowledged write, and the replicas that held it without having confirmed
+    /// it when a newer version arrived.
+    replaced_at: Option<(Version, NodeList)>,
 }
 
 /// The deletes of a key that may take effect. A delete is pending from `start` until it fails, or

@@ -119,12 +119,16 @@ impl Checkers {
         replicas: NodeList,
     ) {
         let Some(notes) = self.processes.get_mut(&coordinator) else { return };
-        let holds =
-            |node, version| world.hosts.version_at(node, key).is_some_and(|held| held >= version);
+        let holds = |node, version| holds_write(world, node, key, version);
         notes
             .write_starts
             .entry(id)
             .or_insert_with(|| Box::new(self.acks.start_write(key, replicas, world.now, holds)));
+    }
+
+    /// Notes that `node` is about to get this `version` of `key`, in a put or in a page.
+    pub(super) fn on_arrival(&mut self, world: &World, node: NodeId, key: &Key, version: Version) {
+        self.acks.on_arrival(key, version, node, |held| holds_write(world, node, key, held));
     }
 
     /// Notes a replica's confirmation of a write that the coordinator has already answered. Call it
@@ -261,6 +265,17 @@ fn answered_write(
     let hint_id = hints.answered_by(replica, request_id)?;
     let (target, key, version) = hints.kept(hint_id)?;
     if target == replica { Some((key, version)) } else { None }
+}
+
+/// Returns true if `node` holds the write of this `version`. An update may have stored its value
+/// again under a newer one.
+fn holds_write(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+    match world.hosts.version_at(node, key) {
+        Some(held) if held > version => {
+            world.hosts.entry_at(node, key).flatten().is_some_and(|entry| entry.id() == version)
+        }
+        held => held == Some(version),
+    }
 }
 
 /// Returns the other replicas of `key`, or none if `node` is not a replica itself.

@@ -163,13 +163,18 @@ impl Checkers {
     /// Notes a message that a node is about to handle.
     fn on_receiving(&mut self, world: &World, envelope: &Envelope, is_damaged: bool) {
         match &envelope.body {
-            // A write or a hint. A read repair is left out: it only spreads a version that some
-            // replica already holds.
-            Body::Request(Request::Put { key, entry, origin, .. })
-                if *origin != Origin::ReadRepair =>
-            {
-                self.on_put(envelope, key, entry.version);
-                self.last_puts.on_put(key, world.now)
+            Body::Request(Request::Put { key, entry, origin, .. }) => {
+                self.on_arrival(world, envelope.to, key, entry.version);
+                // A read repair only spreads a version that some replica already holds.
+                if *origin != Origin::ReadRepair {
+                    self.on_put(envelope, key, entry.version);
+                    self.last_puts.on_put(key, world.now);
+                }
+            }
+            Body::Request(Request::Absorb { entries, .. }) => {
+                for (key, entry) in entries {
+                    self.on_arrival(world, envelope.to, key, entry.version);
+                }
             }
             // A prepare writes too: to the hidden key that holds the key's Paxos ballot.
             Body::Request(Request::Prepare { key, .. }) => {

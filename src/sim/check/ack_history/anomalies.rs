@@ -7,8 +7,8 @@
 //!
 //! # Anomalies
 //! **Conflict.** Write A is acknowledged, and then write B with another value. B has *seen* A if a
-//! replica that confirmed B also confirmed A, or held A or a newer version when B began. Otherwise
-//! the two writes conflict. Two majorities share a replica, so there are no conflicts at quorum.
+//! replica that confirmed B also confirmed A, or had stored A when B began. Otherwise the two
+//! writes conflict. Two majorities share a replica, so there are no conflicts at quorum.
 //!
 //! **Lost write.** An acknowledged write is gone, although no later or overlapping write replaced
 //! it. Either it was [destroyed](Destruction), or clock skew lets an earlier write *hide* it
@@ -28,6 +28,7 @@
 //! # Order of calls
 //! - A write: `start_write`, then `on_stored` if it is acknowledged, or `on_indeterminate`.
 //!   `on_stored` finds conflicts and losses to clock skew.
+//! - A version reaches a replica: `on_arrival`.
 //! - A read: `start_read` notes its due write, and `end_read` compares.
 //! - After a power loss, a disk fault or a forced removal: `count_destroyed`.
 //! - After an [update](super#terms) that has stored an old value again: `on_rewritten`.
@@ -70,7 +71,7 @@ pub(crate) struct AnomalyLog {
 /// Conflicts, and writes that are lost to clock skew.
 impl AckHistory {
     /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node
-    /// has a version or a newer one.
+    /// has a version now.
     pub(crate) fn start_write(
         &self,
         key: &Key,
@@ -82,8 +83,12 @@ impl AckHistory {
         let Some(history) = self.get(key) else { return start };
 
         if let Some(newest) = &history.acked {
-            let is_holder =
-                |node: &NodeId| newest.confirmed().contains(*node) || holds(*node, newest.version);
+            let replaced_at = history.replaced_at(newest.version);
+            let is_holder = |&node: &NodeId| {
+                newest.confirmed().contains(node)
+                    || replaced_at.contains(node)
+                    || holds(node, newest.version)
+            };
             let holders = replicas.as_slice().iter().copied().filter(is_holder).collect();
             start.acked = Some(HeldWrite { write: newest.summary(), holders });
         }
@@ -91,6 +96,27 @@ impl AckHistory {
             start.indeterminate = special.indeterminate.clone();
         }
         start
+    }
+
+    /// Notes that `version` of `key` arrives at `node`. If it replaces the newest acknowledged write
+    /// there, the node has still seen that write. `holds` tells whether the node has a version now.
+    pub(crate) fn on_arrival(
+        &mut self,
+        key: &Key,
+        version: Version,
+        node: NodeId,
+        holds: impl Fn(Version) -> bool,
+    ) {
+        let Some(history) = self.keys.get_mut(key) else { return };
+        let Some(newest) = &history.acked else { return };
+        let replaced = newest.version;
+        if version <= replaced || newest.confirmed().contains(node) || !holds(replaced) {
+            return;
+        }
+
+        let mut nodes = history.replaced_at(replaced);
+        nodes.push(node);
+        history.special_mut().replaced_at = Some((replaced, nodes));
     }
 
     /// Notes that a write may or may not take effect.
@@ -207,6 +233,16 @@ impl AckHistory {
             .filter(|conflict| conflict.key == *key && conflict.winner.version <= found)
             .filter_map(HiddenWrite::report_once)
             .collect()
+    }
+}
+
+impl KeyHistory {
+    /// Returns the replicas that held `version` unconfirmed, until a newer one arrived.
+    fn replaced_at(&self, version: Version) -> NodeList {
+        match self.special.as_ref().and_then(|special| special.replaced_at) {
+            Some((replaced, nodes)) if replaced == version => nodes,
+            _ => NodeList::NONE,
+        }
     }
 }
 
@@ -536,7 +572,7 @@ pub struct WriteStart {
 #[derive(Clone, Debug)]
 struct HeldWrite {
     write: TimedWrite,
-    /// The replicas of the other write that had confirmed this one, or held it or a newer version.
+    /// The replicas of the other write that had stored this one.
     holders: NodeList,
 }
 
