@@ -395,9 +395,8 @@ fn put_or_delete_details(out: &mut TextWriter, verb: &str, report: &WriteReport)
     }
 
     // Only the simulator waits for the replicas that store the write after the response, and it
-    // does not below a majority.
-    let knows_all_copies =
-        unnamed == 0 && out.base == TimeBase::Virtual && !report.is_below_majority();
+    // does not if reads may race the write.
+    let knows_all_copies = unnamed == 0 && out.base == TimeBase::Virtual && !report.races_reads;
     let reasons = why_not_stored(report, &stored_on, knows_all_copies);
     if !reasons.is_empty() {
         line += &format!(" ({reasons})");

@@ -224,9 +224,9 @@ impl Player {
         else {
             return self.cluster.await_effects();
         };
-        // Below a majority, the next read must race the write to the other replicas, as it does
-        // for a real client. After a wait, no read on a healthy cluster could be stale.
-        if report.is_below_majority() {
+        // The next read must race such a write to the other replicas, as it does for a real client.
+        // After a wait, no read on a healthy cluster could be stale.
+        if report.races_reads {
             return;
         }
         self.cluster.await_effects();

@@ -88,6 +88,10 @@ pub struct WriteReport {
     pub existed: bool,
     /// The replicas for which the coordinator had stored a hint when it answered.
     pub hinted: Vec<Arc<str>>,
+    /// True if a read may miss the write on a healthy cluster: it needed less than a majority, or
+    /// R + W ≤ N for the cluster's read level. Only a simulated cluster reports this.
+    #[doc(hidden)]
+    pub races_reads: bool,
     /// The latency of the write.
     pub took: std::time::Duration,
 }

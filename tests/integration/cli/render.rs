@@ -48,6 +48,7 @@ fn write(key: &[u8]) -> WriteReport {
         newer: None,
         retried_for_skew: false,
         hinted: Vec::new(),
+        races_reads: false,
         existed: true,
         took: Duration::from_micros(1_349).into(),
         value: None,
@@ -61,6 +62,7 @@ fn without_its_primary() -> WriteReport {
         unreachable: vec![("node2".into(), Absence::Down)],
         hinted: names("node2"),
         needed: 1,
+        races_reads: true,
         ..write(b"apple")
     }
 }

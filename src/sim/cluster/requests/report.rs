@@ -33,7 +33,7 @@ pub(super) fn write_report(
         }
     }
 
-    let report = WriteReport {
+    let mut report = WriteReport {
         replicas: world.hosts.shared_names(replicas),
         acks: world.hosts.shared_names(acks.as_slice()),
         unreachable,
@@ -45,6 +45,8 @@ pub(super) fn write_report(
         took: world.now.duration_since(started),
         ..WriteReport::new(&answer.key, *version)
     };
+    let read_needs = world.config.levels.read.need(replicas.len());
+    report.races_reads = report.is_below_majority() || read_needs + report.needed <= replicas.len();
     report.with_effect(&answer.key, answer.effect.clone()).map(OpReport::Written)
 }
 
