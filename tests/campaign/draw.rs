@@ -35,8 +35,7 @@ impl SeedPlan {
         };
         config.hints.ttl = pick(&mut rng, &[Duration::from_secs(2), Duration::from_secs(60)]);
         // A run waits for a repair at its end, so long intervals are expensive.
-        test_options.agents.repair_every =
-            Duration::from_secs(if rng.below(8) == 0 { 12 } else { 3 });
+        config.repair_every = Some(Duration::from_secs(if rng.below(8) == 0 { 12 } else { 3 }));
         test_options.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         config.recover_prefix = rng.below(2) == 0;
         let joins =

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use kvsim_core::types::Duration;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{Fault, HealScope, MessageKind};
+use kvsim_sim::api::{Fault, HealScope, MessageKind, PHI_THRESHOLDS};
 use kvsim_sim::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 
 use super::draw::{ENTRY_BYTES, STALL_TIME, pick, tiny};
@@ -28,6 +28,7 @@ impl SeedPlan {
         if rng.below(4) == 0 {
             limit_capacity(&mut plan, rng);
         }
+        vary_settings(&mut plan, &mut RngStreams::new(seed).stream("settings"));
         plan
     }
 }
@@ -82,6 +83,23 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
 
     if rng.below(16) == 0 {
         slow_down_network(plan, rng);
+    }
+}
+
+/// Gives some seeds another threshold of the failure detector, no hints, or no periodic repair.
+fn vary_settings(plan: &mut SeedPlan, rng: &mut Rng) {
+    if rng.below(4) == 0 {
+        plan.config.phi = pick(rng, &PHI_THRESHOLDS.collect::<Vec<_>>());
+    }
+    if plan.only.is_some() {
+        return;
+    }
+    if rng.below(8) == 0 {
+        plan.config.hints.is_on = false;
+    }
+    // No repair can be asked for while a node is cut off, so such an ending needs periodic ones.
+    if rng.below(8) == 0 && plan.outage.is_none() {
+        plan.config.repair_every = None;
     }
 }
 
@@ -329,10 +347,11 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     // These endings need repairs that start by themselves.
     plan.outage = None;
     plan.damages_all = false;
-    plan.test_options.agents.repair_every = LONGER_THAN_A_RUN;
+    plan.config.repair_every = None;
 
     let hints = &mut plan.config.hints;
-    hints.capacity = if only == Mechanism::Hints { usize::MAX } else { 0 };
+    hints.is_on = only == Mechanism::Hints;
+    hints.capacity = usize::MAX;
     hints.max_bytes = usize::MAX;
     hints.max_bytes_per_target = usize::MAX;
     hints.ttl = LONGER_THAN_A_RUN;

@@ -734,6 +734,9 @@ impl Context<'_> {
 
     /// Keeps the task's write as a hint for the replica `target`.
     fn keep_hint(&mut self, task: &mut Task, target: NodeId) {
+        if !self.handoff.hints.is_on() {
+            return;
+        }
         task.hinted.push(target);
         let Some(entry) = task.written.clone() else { return };
         let put = (task.operation(), (task.id, task.attempt));

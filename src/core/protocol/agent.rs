@@ -120,8 +120,8 @@ pub struct AgentOptions {
     pub membership: MembershipOptions,
     /// Elections.
     pub election: ElectionOptions,
-    /// The time between two repairs that a leader starts on its own.
-    pub repair_every: Duration,
+    /// The time between two repairs that a leader starts on its own. With `None` it starts none.
+    pub repair_every: Option<Duration>,
 }
 
 impl Default for AgentOptions {
@@ -129,17 +129,15 @@ impl Default for AgentOptions {
         AgentOptions {
             membership: MembershipOptions::default(),
             election: ElectionOptions::default(),
-            repair_every: Duration::from_secs(60),
+            repair_every: Some(Duration::from_secs(60)),
         }
     }
 }
 
 impl AgentOptions {
-    /// Returns true if gossip and elections have their default timing, for which the documented
-    /// bounds hold.
-    pub fn is_default(&self) -> bool {
-        self.membership == MembershipOptions::default()
-            && self.election == ElectionOptions::default()
+    /// Returns the time of the next periodic repair, if the last one has ended `now`.
+    fn next_repair(&self, now: Time) -> Time {
+        self.repair_every.map_or(Time::NEVER, |every| now + every)
     }
 }
 

@@ -36,6 +36,8 @@ use crate::types::{Duration, Entry, Key, Limits, NodeId, Time, Version, named_en
 /// The limits of one node's hints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HintOptions {
+    /// False if the node keeps no hints at all.
+    pub is_on: bool,
     /// The maximum number of hints per node.
     pub capacity: usize,
     /// The maximum total size of their keys and values, in bytes.
@@ -51,6 +53,7 @@ impl Default for HintOptions {
     /// holds the largest value.
     fn default() -> HintOptions {
         HintOptions {
+            is_on: true,
             capacity: 10_000,
             max_bytes: 64 << 20,
             max_bytes_per_target: 32 << 20,
@@ -165,6 +168,10 @@ impl Hints {
             queues: BTreeMap::new(),
             counts: HintCounts::default(),
         }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.options.is_on
     }
 
     /// Keeps the `entry` of `put` for `target`. Returns the hint's outcome if it ends at once.

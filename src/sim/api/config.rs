@@ -1,5 +1,8 @@
 //! The configuration of a cluster.
 
+use std::ops::RangeInclusive;
+
+use kvsim_core::protocol::agent::AgentOptions;
 use kvsim_core::protocol::hints::HintOptions;
 use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::storage::cache::CacheLimit;
@@ -51,10 +54,20 @@ pub struct ClusterConfig {
     pub hints: HintOptions,
     /// The delay before a read asks additional replicas. `None` disables hedging.
     pub hedge: Option<Duration>,
+    /// The phi at which a silent node is suspected, within [`PHI_THRESHOLDS`].
+    pub phi: u8,
+    /// The time between two repairs that the leader starts on its own. `None` disables them.
+    pub repair_every: Option<Duration>,
 }
+
+/// The thresholds that the failure detector may have. With a lower one, a node that is cut off
+/// would accuse all others before it notices that the fault is its own. With a higher one, a death
+/// could go unnoticed for longer than the ten seconds that commands wait for it.
+pub const PHI_THRESHOLDS: RangeInclusive<u8> = 3..=12;
 
 impl Default for ClusterConfig {
     fn default() -> ClusterConfig {
+        let agent = AgentOptions::default();
         ClusterConfig {
             replicas: DEFAULT_REPLICAS,
             vnodes: DEFAULT_VNODES,
@@ -66,6 +79,8 @@ impl Default for ClusterConfig {
             recover_prefix: false,
             hints: HintOptions::default(),
             hedge: Some(WIDEN_AFTER),
+            phi: agent.membership.detector.convict_at as u8,
+            repair_every: agent.repair_every,
             nodes: 0,
             zones: ZoneLayout::default(),
             seed: 1,
@@ -85,6 +100,14 @@ impl ClusterConfig {
             ..WalOptions::default()
         };
         StoreOptions { wal, cache: CacheLimit::Entries(self.cache_entries), shards: SHARDS }
+    }
+
+    /// Returns the options of a simulated node's gossip, elections and repairs.
+    pub fn agent_options(&self) -> AgentOptions {
+        let mut options =
+            AgentOptions { repair_every: self.repair_every, ..AgentOptions::default() };
+        options.membership.detector.convict_at = self.phi.into();
+        options
     }
 
     /// Fails if the ring's settings are out of range, because a node could not read such a topology

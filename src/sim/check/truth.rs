@@ -5,7 +5,7 @@
 //! without relevant faults. The *observer* is the node whose view is checked. Ids such as MEM-1
 //! name the invariants in [`rules`](super::rules).
 
-use kvsim_core::protocol::agent::{Agent, AgentOptions};
+use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::topology::{Stage, Topology};
@@ -114,15 +114,13 @@ fn is_calm_for(world: &World, bound: Duration) -> bool {
     }
 
     let World { config, test_options, .. } = world;
-    let has_default_timings = config.latency == Latency::NETWORK
-        && test_options.agents.is_default()
-        && !test_options.rare_branches;
+    let has_default_timings = config.latency == Latency::NETWORK && !test_options.rare_branches;
     has_default_timings && world.hosts.running().all(|(node, ..)| world.hosts.is_readable(node))
 }
 
 /// Returns the time in which all views learn of a death, or of a return.
 pub(crate) fn belief_bound(world: &World) -> Duration {
-    let options = AgentOptions::default().membership;
+    let options = world.config.agent_options().membership;
     options.detection_bound(world.hosts.len()) + options.healing_bound(world.hosts.len())
 }
 

@@ -155,6 +155,8 @@ impl SessionControl<'_> {
             vnodes: _,
             seed: _,
             hints: _,
+            phi: _,
+            repair_every: _,
             recover_prefix: _,
         } = new;
         if sync != old.sync {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use kvsim_core::protocol::agent::AgentOptions;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::types::Limits;
@@ -32,8 +31,6 @@ pub enum Backing {
 /// Options that only tests and campaigns change.
 #[derive(Clone, Debug)]
 pub struct TestOptions {
-    /// The intervals and timeouts of gossip, failure detection and elections.
-    pub agents: AgentOptions,
     /// Page, window and batch sizes.
     pub limits: Limits,
     /// The size in bytes at which a WAL segment is closed.
@@ -52,7 +49,6 @@ pub struct TestOptions {
 impl Default for TestOptions {
     fn default() -> TestOptions {
         TestOptions {
-            agents: AgentOptions::default(),
             limits: Limits::DEFAULT,
             segment_bytes: 64 << 20,
             table_shards: 64,

@@ -183,7 +183,7 @@ impl World {
             opened: None,
             topology: self.empty_topology(),
             contact: None,
-            agent: self.test_options.agents.clone(),
+            agent: self.config.agent_options(),
             hints: self.config.hints,
             hedge: self.config.hedge,
             newest_term: None,

@@ -69,10 +69,11 @@ impl SeedRun<'_> {
     /// Starts another cluster on the same files. It must have the last values of `keys`, and take a
     /// write. Returns its first violation.
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
-        let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
-        let mut test_options = self.cluster.world_view().test_options.clone();
         // Only periodic repair makes these replicas equal, and some plans turn it off.
-        test_options.agents.repair_every = test_options.agents.repair_every.min(TIMEOUT / 4);
+        let repair_every = Some(TIMEOUT / 4);
+        let config =
+            ClusterConfig { recover_prefix: true, repair_every, ..self.cluster.config().clone() };
+        let test_options = self.cluster.world_view().test_options.clone();
         let (mut cluster, _) = Cluster::open_with(
             config,
             test_options,

@@ -334,15 +334,20 @@ impl SeedRun<'_> {
         }
     }
 
-    /// AV-2: checks that the nodes finish all their background work by themselves.
+    /// AV-2: checks that the nodes finish all their background work by themselves. If periodic
+    /// repair is off, they get one `repair`.
     fn await_background_work(&mut self, absent: &[String]) -> RunResult {
-        self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
-        // One repair may have begun just too early, so there must be time for two.
-        let repairs = if self.plan.only.is_some() {
-            Duration::ZERO
-        } else {
-            self.plan.test_options.agents.repair_every * 2
+        let repairs = match self.plan.config.repair_every {
+            // One repair may have begun just too early, so there must be time for two.
+            Some(period) => period * 2,
+            None => {
+                self.say("wait for a leader and no hints".to_owned());
+                self.await_end_of(TIMEOUT, |it| convergence::unfinished_tasks(it, absent))?;
+                self.operate(NemesisOp::Repair);
+                Duration::ZERO
+            }
         };
+        self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         self.await_end_of(TIMEOUT + repairs, |cluster| {
             convergence::unfinished_work(cluster, absent)
         })

@@ -61,9 +61,6 @@ impl SeedRun<'_> {
         if had_work {
             self.outcome.probes.insert(probe, 1);
         }
-
-        // Lost hints and tombstones are left for anti-entropy, which does not start by itself here.
-        self.operate(NemesisOp::Repair);
         Ok(())
     }
 

@@ -148,7 +148,7 @@ impl Watcher {
             .wrong_plan(answer, client)
             .or_else(|| match &answer.outcome {
                 Ok(Outcome::Stored { version, acks, .. }) => {
-                    exchange.wrong_stored(answer, *version, acks)
+                    exchange.wrong_stored(world, answer, *version, acks)
                 }
                 Ok(Outcome::Found { acks, .. }) => {
                     exchange.wrong_found(acks).or_else(|| self.unread_ring(exchange, answer))
@@ -450,6 +450,7 @@ impl Exchange {
 
     fn wrong_stored(
         &self,
+        world: &WorldView,
         answer: &ClientAnswer,
         version: Version,
         acks: &NodeList,
@@ -476,13 +477,9 @@ impl Exchange {
 
         let was_asked =
             |node| self.requests.iter().any(|(to, round, _)| *to == node && Some(*round) == last);
-        if answer
-            .planned
-            .all_replicas
-            .as_slice()
-            .iter()
-            .any(|&node| !was_asked(node) && !answer.hinted.contains(node))
-        {
+        let is_left_out = |&node: &NodeId| !was_asked(node) && !answer.hinted.contains(node);
+        let replicas = answer.planned.all_replicas.as_slice();
+        if world.config.hints.is_on && replicas.iter().any(is_left_out) {
             return mismatch("a replica without the write and without a hint", "none");
         }
         if answer.hinted.as_slice().iter().any(|node| acks.contains(*node)) {

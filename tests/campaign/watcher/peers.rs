@@ -86,7 +86,7 @@ impl PeerKnowledge {
             }
             AgentMessage::Election(ElectionMessage::Heartbeat { term, .. }) if by_timer => {
                 let is_recent = |at: Time| {
-                    !world.has_passed(at, world.test_options.agents.election.shortest_timeout)
+                    !world.has_passed(at, world.config.agent_options().election.shortest_timeout)
                 };
                 // The voters of a new proposal have had no time to answer. It may follow this
                 // heartbeat in the same event.
@@ -138,7 +138,7 @@ impl PeerKnowledge {
 
         let (before, since) = self.states.insert(node, (state, world.now))?;
         let subject = || format!("reports that a node is {}", state.name());
-        let suspicion = world.test_options.agents.membership.suspicion;
+        let suspicion = world.config.agent_options().membership.suspicion;
         if state == Down && by_timer && (before != Suspect || !world.has_passed(since, suspicion)) {
             let found =
                 format!("it {} for {} us", before.name(), world.now.since(since).as_micros());

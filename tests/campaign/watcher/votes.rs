@@ -113,7 +113,7 @@ impl ElectionHistory {
             return Some(behind(newest, accepted.position()));
         }
 
-        let timeout = world.test_options.agents.election.shortest_timeout;
+        let timeout = world.config.agent_options().election.shortest_timeout;
         let is_recent = |at: Time| at > process.started && world.now.since(at) < timeout;
         let hears = self
             .heard_leader

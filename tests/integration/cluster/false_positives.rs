@@ -18,13 +18,14 @@ use kvsim_sim::cluster::{
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
 
+/// The healing waits for a repair.
+const SHORT_PERIOD: Option<Duration> = Some(Duration::from_secs(3));
+
 /// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
 #[track_caller]
 fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> SeedOutcome {
-    let config = ClusterConfig { nodes, vnodes: 4, ..config };
-    let mut test_options = TestOptions::default();
-    // The healing waits for a repair.
-    test_options.agents.repair_every = Duration::from_secs(3);
+    let config = ClusterConfig { nodes, vnodes: 4, repair_every: SHORT_PERIOD, ..config };
+    let test_options = TestOptions::default();
     let outcome = play(&SeedPlan {
         config,
         test_options,
@@ -169,8 +170,8 @@ fn stranded_cluster_is_reopened_with_repair() {
         ];
         let mut config = ClusterConfig { nodes: 3, seed: *seed, ..recovering() };
         config.hints.capacity = 0;
-        let mut test_options = TestOptions::default();
-        test_options.agents.repair_every = Duration::from_secs(100_000);
+        config.repair_every = None;
+        let test_options = TestOptions::default();
 
         let only = Some(Mechanism::Repair);
         let plan = SeedPlan { config, test_options, steps, outage: None, damages_all: false, only };
@@ -382,9 +383,9 @@ fn write_of_a_forgotten_epoch_is_not_part_of_a_change() {
         steps.extend([pause.clone(), join(3), pause.clone()]);
         steps.extend([leave(1), moment, cut_off.clone(), PlanStep::Check]);
 
-        let config = ClusterConfig { nodes: 1, vnodes: 4, seed, ..recovering() };
-        let mut test_options = TestOptions { segment_bytes: 2_048, ..TestOptions::default() };
-        test_options.agents.repair_every = Duration::from_secs(3);
+        let config =
+            ClusterConfig { nodes: 1, vnodes: 4, seed, repair_every: SHORT_PERIOD, ..recovering() };
+        let test_options = TestOptions { segment_bytes: 2_048, ..TestOptions::default() };
         let plan =
             SeedPlan { config, test_options, steps, outage: None, damages_all: false, only: None };
         assert_eq!(play(&plan).violation, None, "seed {seed}");

@@ -5,10 +5,10 @@ use kvsim::{Cluster, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration};
-use kvsim_sim::cluster::{ClusterConfig, TestOptions};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::{TestClients, assert_sound};
-use super::{assert_filled, at, cluster_of, cluster_with, fill, hint_of, small};
+use super::{assert_filled, at, cluster_of, fill, hint_of, small};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -516,27 +516,6 @@ fn report_type_matches_request() {
     cluster.advance(Duration::from_secs(3));
     assert!(matches!(cluster.take_answer(put), Some(Ok(OpReport::Written(_)))));
     assert!(matches!(cluster.take_answer(get), Some(Ok(OpReport::Read(_)))));
-}
-
-/// By the exponential model, the time to suspicion is proportional to the threshold.
-#[test]
-fn phi_threshold_scales_detection_time() {
-    let suspected = |convict_at: f64| {
-        let mut test_options = TestOptions::default();
-        test_options.agents.membership.detector.convict_at = convict_at;
-        let mut cluster = cluster_with(3, test_options);
-        cluster.advance(Duration::from_secs(5));
-        cluster.kill("node2").unwrap();
-        let killed = cluster.now();
-        cluster.advance(Duration::from_secs(20));
-        let suspicions = cluster.inspect().last_events(usize::MAX, None, Some("suspect")).unwrap();
-        assert!(suspicions.iter().all(|event| event.detail.starts_with("node2")), "{suspicions:?}");
-        suspicions.first().unwrap().at.since(killed)
-    };
-
-    let (usual, strict) = (suspected(8.0), suspected(16.0));
-    assert!(strict.as_micros() > usual.as_micros() * 3 / 2, "{usual:?}, {strict:?}");
-    assert!(strict.as_micros() < usual.as_micros() * 5 / 2, "{usual:?}, {strict:?}");
 }
 
 /// The leader starts a handoff only for a node that it can reach.

@@ -5,10 +5,10 @@ use kvsim::simulator::{RequestOptions, RingChangeReport};
 use kvsim::{Cluster, Level};
 use kvsim_core::types::{CacheMode, Duration, KeyChange};
 use kvsim_sim::api::{KeyAction, KeyRequest};
-use kvsim_sim::cluster::{ClusterConfig, TestOptions};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
-use super::{assert_filled, at, cluster_of, cluster_with, fill, small};
+use super::{assert_filled, at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -197,9 +197,8 @@ mod long {
 /// repair must not stop the node.
 #[test]
 fn removed_node_answers_its_clients_during_a_repair() {
-    let mut test_options = TestOptions::default();
-    test_options.agents.repair_every = Duration::from_millis(100);
-    let mut cluster = cluster_with(4, test_options);
+    let repair_every = Some(Duration::from_millis(100));
+    let mut cluster = cluster_of(4, ClusterConfig { repair_every, ..small(1) });
 
     // Increments of one key run one after the other, so they take much longer than the removal.
     let via = RequestOptions { via: Some("node4".into()), ..PLAIN };

@@ -146,7 +146,7 @@ impl Agent {
         let term = self.election.hard_state().term;
         self.ready_term = Some(term);
         self.backoffs.clear();
-        self.repair_at = now + self.options.repair_every;
+        self.repair_at = self.options.next_repair(now);
         // A change of an earlier term may still be announcing its ring, and only one change may run
         // at a time.
         self.abandon(out);
@@ -310,7 +310,7 @@ impl Agent {
             return;
         };
         if machine.is_repair() {
-            self.repair_at = now + self.options.repair_every;
+            self.repair_at = self.options.next_repair(now);
         }
         out.events.push(AgentEvent::ChangeEnded { change, ended });
 

@@ -398,14 +398,6 @@ fn non_voter_learns_leader() {
 }
 
 #[test]
-fn custom_election_timeout_is_not_default() {
-    let mut options = AgentOptions::default();
-    assert!(options.is_default());
-    options.election.longest_timeout = options.election.longest_timeout * 2;
-    assert!(!options.is_default());
-}
-
-#[test]
 fn non_voter_fetches_missed_topology() {
     let mut world = World::new(4);
     let mut record = founded(4).next_record();

@@ -88,9 +88,9 @@ impl RemoteMember {
         was_heard_of && !is_forgotten
     }
 
-    /// Returns `true` if phi has reached a quarter of the conviction threshold.
+    /// Returns `true` if a live member is this late only once in a hundred times.
     pub fn is_silent(&self, now: Time, options: &MembershipOptions) -> bool {
-        self.phi(now, options) >= options.detector.convict_at / 4.0
+        self.phi(now, options) >= SILENT_PHI
     }
 
     /// Merges gossip about the member. Returns an event if the believed state changes.
@@ -230,3 +230,7 @@ impl RemoteMember {
         })
     }
 }
+
+/// The phi from which a member counts as silent. It does not follow the conviction threshold,
+/// because a much lower one would be reached between two ordinary heartbeats.
+const SILENT_PHI: f64 = 2.0;

@@ -49,7 +49,7 @@ impl EventKind {
         match self {
             Self::Meet => "learns of a new member",
             Self::Suspect => {
-                "suspects a member: its phi has reached 8, or another node suspects it"
+                "suspects a member: its phi has reached the limit, or another node suspects it"
             }
             Self::Refuted => "learns that a suspected member is alive",
             Self::Dead => "declares a member dead: it was suspected and stayed silent",

@@ -10,7 +10,7 @@ use kvsim::command::render::{TextWriter, diagram};
 use kvsim::command::settings::difference;
 use kvsim::command::wrap::fold;
 use kvsim::simulator::Violation;
-use kvsim_campaign::plan::{Mechanism, PlanStep, SeedPlan};
+use kvsim_campaign::plan::{PlanStep, SeedPlan};
 use kvsim_campaign::seed_run::SeedOutcome;
 use kvsim_campaign::story::Story;
 use kvsim_campaign::watcher::probes::Probe;
@@ -209,15 +209,10 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     let cluster =
         format!("{nodes}, {replicas} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
-    let only = match small.only {
-        Some(Mechanism::Hints) => ", without repair",
-        Some(Mechanism::ReadRepair | Mechanism::Repair) => ", without hints and periodic repair",
-        None => "",
-    };
     let others: String = difference(&described, &small.config)
         .map(|(setting, value)| format!(" --{} {value}", setting.name))
         .collect();
-    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{others}{only}"));
+    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{others}"));
     page.line("");
 
     let planned = run

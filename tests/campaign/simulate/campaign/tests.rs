@@ -85,10 +85,10 @@ fn seed_with_one_mechanism_has_no_other() {
             .any(|step| matches!(step, PlanStep::Request(it) if it.op == PlanOp::Get));
         let repairs = plan.steps.iter().any(|step| step.to_string().contains("repair"));
         assert_eq!(
-            (plan.config.hints.capacity > 0, reads),
+            (plan.config.hints.is_on, reads),
             (only == Mechanism::Hints, only == Mechanism::ReadRepair)
         );
-        assert!(plan.test_options.agents.repair_every > Duration::from_secs(3_600));
+        assert_eq!(plan.config.repair_every, None);
         assert!(!repairs || only == Mechanism::Repair);
         met.push(only);
     }
@@ -320,15 +320,15 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "59fa177ccc0efaac",
+    "d34f927a53bcccc2",
     "3316dae4144933fc",
-    "36fa8c6d90ece8a9",
+    "349794222ae1a8da",
     "42302f3add4d3999",
-    "f8954d46b4a602ae",
-    "155017e1ebc58248",
+    "4f041a3810de8836",
+    "d61cac80b91a68fb",
     "7551bf4ff9ee0e24",
-    "0c53487fe8cb44a3",
-    "5c1fd96792bf155b",
+    "26c89b69cdace318",
+    "13a7e7ed02195f60",
     "c9aa8b5619b43ca4",
 ];
 
@@ -551,7 +551,7 @@ fn failure_report_matches_snapshot() {
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     to reproduce: cargo simulate --seed 5 --profile network --ops 30
     shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: \
-        3 nodes, 3 replicas, 8 vnodes per node, --sync never --cache-entries 3
+        3 nodes, 3 replicas, 8 vnodes per node, --sync never --cache-entries 3 --repair 3s
 
             0 µs  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss

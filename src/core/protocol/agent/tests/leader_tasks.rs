@@ -214,7 +214,7 @@ fn idle_leader_repairs_periodically() {
     let mut world = World::new(5);
     let leader = world.leader();
     let elected = world.now;
-    let every = AgentOptions::default().repair_every;
+    let every = AgentOptions::default().repair_every.unwrap();
     world.until(|world| !world.begun(0).is_empty());
 
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
@@ -234,7 +234,7 @@ fn idle_leader_repairs_periodically() {
 fn single_node_repairs_too() {
     let mut world = World::new(1);
     let leader = world.leader();
-    world.run(AgentOptions::default().repair_every + Duration::SECOND);
+    world.run(AgentOptions::default().repair_every.unwrap() + Duration::SECOND);
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
 }
 
