@@ -9,7 +9,7 @@ use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_sim::api::ClusterConfig;
 
 use crate::benchmark;
-use crate::command::settings::{self, Override, Overrides, SETTINGS, Scope, Setting};
+use crate::command::settings::{self, Change, Override, Overrides, SETTINGS, Scope, Setting};
 use crate::command::{FileAccess, latency};
 
 /// Adds the flags of the settings that `subcommand` takes.
@@ -17,7 +17,9 @@ pub(super) fn for_subcommand(subcommand: Command) -> Command {
     match subcommand.get_name() {
         "run" | "sweep" | "ui" => all(subcommand),
         "demo" => seed(subcommand),
-        "benchmark" => add(subcommand, |setting| !matches!(setting.name, "zones" | "max-value")),
+        "benchmark" => add(subcommand, |setting| {
+            setting.change != Change::Startup && !matches!(setting.name, "zones" | "max-value")
+        }),
         "node" => add(subcommand, |setting| setting.scope >= Scope::Nodes),
         "client" => for_clients(subcommand),
         "balance" => add(subcommand, |setting| setting.name == "replicas"),

@@ -54,7 +54,10 @@ pub enum Change {
     /// The change applies at once, and a data directory stores it for later sessions.
     Stored,
     /// The setting is part of the cluster's *shape*, so the session is replayed on a new cluster.
-    Replay,
+    Shape,
+    /// A node reads the setting when it starts, so the session is replayed too. Unlike the shape,
+    /// the data does not depend on it.
+    Startup,
 }
 
 /// The programs that take a setting. Each scope includes the previous ones.

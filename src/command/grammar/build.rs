@@ -225,7 +225,7 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
     })?;
     Ok(match setting.change {
         Change::Live | Change::Stored => Command::Simulator(SimulatorCommand::Configure(change)),
-        Change::Replay => {
+        Change::Shape | Change::Startup => {
             Command::Session(SessionCommand::Reshape { change, confirmed: args.has("--yes") })
         }
     })

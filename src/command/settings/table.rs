@@ -9,9 +9,11 @@ use kvsim_core::types::{
 };
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::zone_layout::ZoneLayout;
-use kvsim_sim::api::{Capacity, ClusterConfig, ServiceTime};
+use kvsim_sim::api::{Capacity, ClusterConfig, PHI_THRESHOLDS, ServiceTime};
 
-use super::value::{SettingValue as Value, count, duration, level, one_of, or_off};
+use super::value::{
+    OFF, ON, ON_OR_OFF, SettingValue as Value, count, duration, level, on_or_off, one_of, or_off,
+};
 use super::{Change, Edit, Scope, Setting};
 use crate::command::numbers::{counted, duration_literal, plural, size_literal};
 use crate::command::{paths, units};
@@ -22,7 +24,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "nodes",
         help: "Number of nodes in a new cluster",
-        change: Change::Replay,
+        change: Change::Shape,
         parse: |text| {
             let nodes = count(text, "nodes", 0..=MAX_NODES as u64)?;
             edit(move |config| config.nodes = nodes as usize)
@@ -36,7 +38,7 @@ pub const SETTINGS: &[Setting] = &[
         value_name: "N|SIZES",
         help: "Spread the nodes of a new cluster over N zones, or over zones of these sizes, such \
                as `1,4,4`",
-        change: Change::Replay,
+        change: Change::Shape,
         parse: |text| {
             let zones: ZoneLayout = text.parse()?;
             edit(move |config| config.zones = zones.clone())
@@ -51,7 +53,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "replicas",
         help: "Replicas per key",
         choices: &["1", "2", "3", "4", "5", "6", "7"],
-        change: Change::Replay,
+        change: Change::Shape,
         scope: Scope::Nodes,
         parse: |text| {
             let replicas = count(text, "replicas", 1..=MAX_REPLICAS as u64)?;
@@ -65,7 +67,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "vnodes",
         help: "Virtual nodes per node",
         choices: &["1", "2", "3", "4", "8", "16", "32", "64", "128", "256"],
-        change: Change::Replay,
+        change: Change::Shape,
         scope: Scope::Nodes,
         parse: |text| {
             let vnodes = count(text, "virtual nodes", 1..=MAX_VNODES.into())?;
@@ -80,7 +82,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "seed",
         help: "Random seed",
-        change: Change::Replay,
+        change: Change::Shape,
         parse: |text| {
             let seed = units::whole_number(text).ok_or("expected a whole number below 2^64")?;
             edit(move |config| config.seed = seed)
@@ -256,6 +258,58 @@ pub const SETTINGS: &[Setting] = &[
         meaning: |config| format!("A value has at most {}", size_literal(config.max_value as u64)),
         ..USUAL
     },
+    // The mechanisms that deal with failures.
+    Setting {
+        name: "phi",
+        help: "The failure detector's threshold, from 3 to 12: a lower one suspects sooner, and \
+               errs more often",
+        choices: &["3", "8", "12"],
+        change: Change::Startup,
+        parse: |text| match text.parse() {
+            Ok(phi) if PHI_THRESHOLDS.contains(&phi) => edit(move |config| config.phi = phi),
+            _ => {
+                let (least, most) = PHI_THRESHOLDS.into_inner();
+                Err(format!("expected a whole number from {least} to {most}"))
+            }
+        },
+        get: |config| Value::Number(Some(config.phi.into())),
+        meaning: |config| format!("A silent node is suspected at phi {}", config.phi),
+        ..USUAL
+    },
+    Setting {
+        name: "hints",
+        value_name: "on|off",
+        help: "Whether coordinators keep hints for the replicas that miss a write",
+        choices: &ON_OR_OFF,
+        change: Change::Startup,
+        parse: |text| {
+            let is_on = on_or_off(text)?;
+            edit(move |config| config.hints.is_on = is_on)
+        },
+        get: |config| Value::Text(if config.hints.is_on { ON } else { OFF }.to_owned()),
+        meaning: |config| {
+            let how_many = if config.hints.is_on { "" } else { " no" };
+            format!("Nodes keep{how_many} hints for absent replicas")
+        },
+        ..USUAL
+    },
+    Setting {
+        name: "repair",
+        value_name: "D|off",
+        help: "Time between the repairs that the leader starts on its own",
+        choices: &["10s", "60s", "off"],
+        change: Change::Startup,
+        parse: |text| {
+            let period = or_off(text, duration(text, REPAIR_PERIODS))?;
+            edit(move |config| config.repair_every = period)
+        },
+        get: |config| Value::Duration(config.repair_every),
+        meaning: |config| match config.repair_every {
+            Some(period) => format!("A repair runs every {}", duration_literal(period)),
+            None => "A repair runs only if you type `repair`".to_owned(),
+        },
+        ..USUAL
+    },
     // Busy nodes.
     Setting {
         name: "capacity",
@@ -409,6 +463,8 @@ fn waits_for(subject: &str, level: Level) -> String {
 const LAN: &str = "lan";
 /// An unanswered request is simulated event by event for as long as its timeout.
 const WAITS: RangeInclusive<Duration> = Duration::from_micros(1)..=Duration::from_secs(3_600);
+/// A ring change waits for the repair that is running, so there must be time between two.
+const REPAIR_PERIODS: RangeInclusive<Duration> = Duration::SECOND..=Duration::from_secs(86_400);
 /// Virtual time has microsecond resolution, and a full queue must fit in memory.
 const UP_TO_A_MILLION: RangeInclusive<u64> = 1..=1_000_000;
 /// More would take gigabytes for the bookkeeping alone.

@@ -68,6 +68,14 @@ pub(super) fn level(text: &str) -> Result<Level, String> {
     units::level(text).ok_or_else(|| expected.to_owned())
 }
 
+pub(super) fn on_or_off(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        ON => Ok(true),
+        OFF => Ok(false),
+        _ => Err(one_of(&ON_OR_OFF)),
+    }
+}
+
 /// Returns `None` for the word `off`, and otherwise the value that was `parsed` from `text`.
 pub(super) fn or_off<T>(text: &str, parsed: Result<T, String>) -> Result<Option<T>, String> {
     if text.eq_ignore_ascii_case(OFF) {
@@ -76,4 +84,6 @@ pub(super) fn or_off<T>(text: &str, parsed: Result<T, String>) -> Result<Option<
     parsed.map(Some).map_err(|expected| format!("{expected}, or `{OFF}`"))
 }
 
-const OFF: &str = "off";
+pub(super) const ON: &str = "on";
+pub(super) const OFF: &str = "off";
+pub(super) const ON_OR_OFF: [&str; 2] = [ON, OFF];

@@ -77,7 +77,7 @@ impl Simulation {
         if !directory.is_new() {
             let defaults = settings::defaults();
             let shape = settings::difference(&defaults, config)
-                .filter(|(setting, _)| setting.change == Change::Replay);
+                .filter(|(setting, _)| setting.change == Change::Shape);
             let command = format!("kvsim --ephemeral {}", settings::flags(shape));
             let why = format!("{path} comes from an earlier session, whose commands are not known");
             let remedy = format!("to try it in memory, run `{}` in your shell", command.trim_end());

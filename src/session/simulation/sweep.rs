@@ -22,7 +22,7 @@ impl Simulation {
         let mut past = self.replayable_past().map_err(cannot_sweep)?;
         past.retain(Entry::had_effect);
         check_not_overruled(&sweep, &past)?;
-        if setting.change == Change::Replay {
+        if setting.change == Change::Shape {
             self.check_began_empty(setting.name)?;
         }
 

@@ -24,7 +24,7 @@ fn printed(commands: &str, flags: &[&str]) -> String {
 }
 
 /// A value for each setting that is not its default.
-const SETTINGS: [(&str, &str); 20] = [
+const SETTINGS: [(&str, &str); 23] = [
     ("nodes", "5"),
     ("zones", "2,3"),
     ("replicas", "2"),
@@ -40,6 +40,9 @@ const SETTINGS: [(&str, &str); 20] = [
     ("cache-entries", "2k"),
     ("miss-cost", "3ms"),
     ("max-value", "1KB"),
+    ("phi", "5"),
+    ("hints", "off"),
+    ("repair", "10s"),
     ("capacity", "1k"),
     ("service", "exp"),
     ("bandwidth", "1Gbit/s"),
@@ -58,7 +61,8 @@ fn config_takes_the_values_of_flags() {
         last(&format!("{commands}config"), &[]),
         last("config", &flags.each_ref().map(String::as_str))
     );
-    assert_eq!(last(&format!("{commands}back 20; config"), &[]), last("config", &[]));
+    let count = SETTINGS.len();
+    assert_eq!(last(&format!("{commands}back {count}; config"), &[]), last("config", &[]));
 }
 
 #[test]
