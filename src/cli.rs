@@ -49,6 +49,9 @@ pub fn main() -> ExitCode {
     let program = command().override_help(help::first_screen());
     // This reorders `arguments`: `kvsim --seed 7 run FILE` becomes `kvsim run --seed 7 FILE`.
     let subcommand = support::move_subcommand_first(&program, &mut arguments);
+    if subcommand.as_deref() == Some("sweep") {
+        sweep::mark_negative_values(&mut arguments);
+    }
 
     let status = match program.try_get_matches_from(&arguments) {
         Ok(matches) => {

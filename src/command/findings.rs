@@ -69,16 +69,16 @@ impl Figure {
 /// The most curves that a [`Plot`] can tell apart.
 pub const MAX_CURVES: usize = 6;
 
-/// A line chart. Its horizontal axis is linear, or has names.
+/// A line chart. Its horizontal axis is linear, or has the given ticks.
 #[derive(Clone, Debug, Default)]
 pub struct Plot {
     /// Describes the vertical axis.
     pub title: String,
     /// Describes the horizontal axis.
     pub x_label: String,
-    /// The evenly spaced ticks of the horizontal axis. If there are any, each x is an index into
-    /// them.
-    pub x_names: Vec<String>,
+    /// The ticks of the horizontal axis from left to right, each with its label. If there are any,
+    /// they and each x are fractions of the axis, from 0 to 1.
+    pub x_ticks: Vec<(f64, String)>,
     /// The scale of the vertical axis.
     pub y_scale: Scale,
     /// At most [`MAX_CURVES`] curves, each with its name and its (x, y) points from left to right.
@@ -90,7 +90,7 @@ pub struct Plot {
     pub bands: Vec<(f64, f64, String)>,
 }
 
-/// The range of the values that a point of a curve stands for.
+/// The uncertainty of a point of a curve.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ErrorBar {
     /// The index of the curve in [`Plot::curves`].

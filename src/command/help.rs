@@ -2,7 +2,7 @@
 
 use super::RealCluster;
 use super::grammar::{self, ArgKind, HelpGroup, HelpSubject, SPECS, Spec};
-use super::measures::MEASURES;
+use super::measures::{MEASURES, Role};
 use super::topics::{self, TOPICS};
 use super::wrap::{flow, fold};
 
@@ -60,11 +60,18 @@ const ON_ENGINES: [(&str, &str); 16] = [
 const ABOUT_ENGINES: &str = "An ID can be a role: `@leader`, `@primary:KEY`, `@replica:KEY` or \
                              `@last`. kvsim breaks and resizes only a cluster that it started. For \
                              more, run `kvsim guide engines` in your shell.";
-const ABOUT_MEASURES: &str = "Sweeps and the goals of lessons use these. The clients' measures \
-                              describe the last `advance` of their last run, so an earlier one \
-                              is a warm-up. Without an `advance`, they describe the whole run. \
-                              Without clients, `hit_rate` and `stale_share` describe your own \
-                              reads. A measure without data is empty.";
+/// The headings of `help measures`, each with the roles of its measures.
+const MEASURE_GROUPS: [(&str, &[Role]); 3] = [
+    ("Outcomes", &[Role::Outcome, Role::Detail]),
+    ("Anomalies", &[Role::Anomaly]),
+    ("For the goals of lessons", &[Role::Goal]),
+];
+const ABOUT_MEASURES: &str = "In a sweep, the clients' measures describe the whole run of the \
+                              last `clients`, as its report does. `clients --warmup` leaves out \
+                              its beginning. In the goal of a lesson, they describe the last \
+                              `advance`. Without clients, `hit_rate` and `stale_share` describe \
+                              your own reads. The other counts are for the whole session. A \
+                              measure without data is empty.";
 const NODE_LISTS: &str = "You can name several nodes, a zone (`zone:a`) or `all`. The last two \
                           skip the nodes to which the command does not apply.";
 const EXAMPLE: &str = "Example: ";
@@ -158,11 +165,14 @@ fn everything(width: usize) -> Vec<String> {
 /// Lists the measures, each with its unit and its definition.
 fn measures(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
-    for measure in MEASURES {
-        let definition = format!("({}) {}", measure.unit.name(), measure.sentence);
-        lines.extend(row(measure.name, &definition, width));
+    for (heading, roles) in MEASURE_GROUPS {
+        lines.push(heading.to_owned());
+        for measure in MEASURES.iter().filter(|measure| roles.contains(&measure.role)) {
+            let definition = format!("({}) {}", measure.unit.name(), measure.sentence);
+            lines.extend(row(measure.name, &definition, width));
+        }
+        lines.push(String::new());
     }
-    lines.push(String::new());
     lines.extend(fold(ABOUT_MEASURES, width, 0));
     lines
 }

@@ -14,6 +14,7 @@ use kvsim_sim::history::Verdict;
 use serde::Serialize;
 
 use super::grammar::HelpSubject;
+use super::measures::Measure;
 use super::settings::{Setting, SettingReport, SettingValue};
 use super::sweep::SweepReport;
 
@@ -539,7 +540,7 @@ impl SettingChange {
 }
 
 /// The result of replaying a session on a cluster of another shape.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct ReplayReport {
     /// The number of commands that were replayed, without inspections.
     pub commands: usize,
@@ -549,9 +550,20 @@ pub struct ReplayReport {
     pub before: ClusterSummary,
     #[serde(flatten)]
     pub after: ClusterSummary,
+    /// The measures of both clusters, for the requests that have ended so far.
+    #[serde(skip)]
+    pub measures: Vec<Comparison>,
 }
 
-/// The numbers by which `config` compares two clusters.
+impl ReplayReport {
+    /// Returns the comparison of a measure, which must be one of those compared.
+    pub(crate) fn measure(&self, name: &str) -> Comparison {
+        let found = self.measures.iter().find(|compared| compared.measure.name == name);
+        *found.expect("`config` compares this measure")
+    }
+}
+
+/// The numbers by which `config` compares two clusters, besides the measures.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct ClusterSummary {
     /// The number of nodes now. The JSON field `nodes` is the setting: their number at the start.
@@ -561,6 +573,26 @@ pub struct ClusterSummary {
     pub largest_share: f64,
     /// The number of keys on the nodes that are up.
     pub keys: u64,
+    /// The number of the clients' requests that the measures include.
+    #[serde(skip)]
+    pub ended: u64,
+    /// The number of those that they leave out, because they have not ended.
+    #[serde(skip)]
+    pub waiting: u64,
+}
+
+/// The values of a measure on the old cluster and on the new one.
+#[derive(Clone, Copy, Debug)]
+pub struct Comparison {
+    pub measure: &'static Measure,
+    pub before: Option<f64>,
+    pub after: Option<f64>,
+}
+
+impl Comparison {
+    pub(crate) fn differs(&self) -> bool {
+        self.before != self.after
+    }
 }
 
 /// A callback that a long command calls periodically.

@@ -5,11 +5,12 @@
 //! the plan and the results; `session::sweep` executes the runs.
 
 use kvsim_core::types::ErrorCode;
+use kvsim_sim::api::ClusterConfig;
 
 use super::findings::MAX_CURVES;
 use super::measures::{self, MEASURES, Measure};
-use super::settings::{self, Setting};
-use super::{UsageError, escape, suggest};
+use super::settings::{self, Change, Override, Setting};
+use super::{UsageError, escape, suggest, units};
 
 /// The plan of a sweep.
 #[derive(Clone, Debug)]
@@ -26,12 +27,22 @@ pub struct Sweep {
 pub struct Varied {
     pub name: String,
     pub values: Vec<String>,
+    /// The setting that takes the values, unless they only fill a placeholder.
+    pub setting: Option<&'static Setting>,
+}
+
+impl Varied {
+    pub fn new(name: String, values: Vec<String>) -> Varied {
+        Varied { setting: settings::find(&name), name, values }
+    }
 }
 
 /// The results of a sweep.
 #[derive(Debug)]
 pub struct SweepReport {
     pub sweep: Sweep,
+    /// The command as it was typed. It begins with `kvsim`, or with `kvsim>` at the prompt.
+    pub command: String,
     /// True if the experiment is the session, and not a script.
     pub is_replay: bool,
     /// The finished runs, by combination and then by seed. After Ctrl-C some are missing.
@@ -46,6 +57,12 @@ pub struct Run {
     pub seed: u64,
     /// The value of each of [`Sweep::measures`], if the run had data for it.
     pub results: Vec<Option<f64>>,
+    /// True if it had more nodes than replicas, so that the ring decided where the keys are.
+    pub depends_on_ring: bool,
+    /// True if its clients ended in their warm-up, or as soon as they had started.
+    pub has_unmeasured_clients: bool,
+    /// True if it ended while a node was down after a power loss.
+    pub has_uncounted_losses: bool,
 }
 
 impl Sweep {
@@ -76,13 +93,13 @@ impl Sweep {
     /// Returns the measures that each run takes.
     pub fn measures(&self) -> Vec<&'static Measure> {
         if self.chosen.is_empty() {
-            return MEASURES.iter().filter(|measure| measure.is_shown_by_default()).collect();
+            return MEASURES.iter().collect();
         }
 
         // Only successes have a latency, so its curve levels off at the timeout in an overload.
         let mut taken = self.chosen.clone();
-        if (self.has_chosen("p50") || self.has_chosen("p99")) && !self.has_chosen("error_share") {
-            taken.extend(measures::find("error_share"));
+        if taken.iter().any(|measure| measure.is_latency()) && !self.has_chosen("error_share") {
+            taken.push(measures::named("error_share"));
         }
         taken
     }
@@ -119,10 +136,29 @@ impl Sweep {
 
     /// Returns the name of a varied setting that is overruled if these settings are `set`.
     pub fn overruled_by(&self, set: &[&Setting]) -> Option<&str> {
-        let mut names = self.varied.iter().map(|varied| varied.name.as_str());
-        names.find(|name| {
-            settings::find(name).is_some_and(|varied| set.iter().any(|set| set.overlaps(varied)))
-        })
+        let overruled = self.settings().find(|varied| set.iter().any(|set| set.overlaps(varied)));
+        overruled.map(|setting| setting.name)
+    }
+
+    /// Returns the name of a varied setting that `change` alters in `config` as a side effect, as
+    /// `zones 3,3,3` alters `nodes`.
+    pub fn altered_by(&self, change: &Override, config: &ClusterConfig) -> Option<&str> {
+        let changed = change.apply(config).ok()?;
+        let altered = self.settings().find(|varied| varied.value(config) != varied.value(&changed));
+        altered.map(|setting| setting.name)
+    }
+
+    fn settings(&self) -> impl Iterator<Item = &'static Setting> {
+        self.varied.iter().filter_map(|varied| varied.setting)
+    }
+
+    /// Notes the `placeholders` of the script. Usually a name can be a setting and a placeholder at
+    /// once. But a placeholder such as `{repair}` is more likely to mean a command or a time, so it
+    /// does not change the setting of that name.
+    pub fn bind_placeholders(&mut self, placeholders: &[String]) {
+        for Varied { name, setting, .. } in &mut self.varied {
+            setting.take_if(|it| it.change == Change::Startup && placeholders.contains(name));
+        }
     }
 }
 
@@ -178,9 +214,19 @@ fn check_varied(varied: &[Varied]) -> Result<(), UsageError> {
         ));
     }
 
-    for (Varied { name, values }, max) in varied.iter().zip(MAX_VALUES) {
+    for (Varied { name, values, .. }, max) in varied.iter().zip(MAX_VALUES) {
         if name == "seed" {
             return Err(invalid("every sweep varies the seed", "use `--seeds N` for more of them"));
+        }
+        // The value of `zones` is a list itself.
+        if let [value] = &values[..]
+            && value.contains(',')
+            && units::whole_number(value).is_some()
+            && name != "zones"
+        {
+            let (list, number) = (value.replace(',', " "), value.replace(',', ""));
+            let problem = format!("'{value}' may be one number or several");
+            return Err(invalid(problem, format!("write `{list}` for several, or `{number}`")));
         }
         if values.len() > max {
             let name = escape::abbreviated(name.as_bytes());

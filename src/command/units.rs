@@ -205,7 +205,7 @@ pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
 }
 
 /// Parses a number without a sign or an exponent.
-fn decimal(text: &str) -> Option<f64> {
+pub(crate) fn decimal(text: &str) -> Option<f64> {
     // `parse` would also accept a sign, an exponent, `inf` and `NaN`.
     if !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         return None;

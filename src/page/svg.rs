@@ -11,7 +11,7 @@ use kvsim_sim::api::{Error, ErrorCode, Explanation, MessageEnd, OpReport, Traced
 use crate::command::numbers::timespan;
 use crate::command::render::{is_same_loss, participants};
 pub use history::violation;
-pub use plots::{plot, plots};
+pub use plots::{findings, plot, plots};
 pub use ring::file::{last_movement, ring};
 pub use timeline::timeline;
 

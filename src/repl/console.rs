@@ -158,7 +158,7 @@ impl Console {
         Ok(())
     }
 
-    /// Lets clients that have an end run to it, and prints their report.
+    /// Lets the clients run to their end, and prints their report.
     pub fn finish_clients(&mut self, session: &mut dyn Session, driver: &mut dyn Driver) {
         self.output.start_spinner("clients");
         session.finish_clients(&mut PrintedProgress { output: &mut self.output, driver });

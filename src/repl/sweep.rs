@@ -12,7 +12,7 @@ use super::driver::Driver;
 use super::lines::{Script, ScriptLine, unreadable};
 use super::standalone::status_after;
 use super::{Printer, Repl, ReplError, SessionOptions, SessionStatus, editor, script, signal};
-use crate::command::grammar::SessionCommand;
+use crate::command::grammar::{SessionCommand, SimulatorCommand};
 use crate::command::settings::{self, Overrides, SETTINGS};
 use crate::command::sweep::{
     Sweep, SweepReport, Varied, invalid, invalid_value, is_failed_request,
@@ -27,15 +27,18 @@ use crate::session::save::SaveTarget;
 use crate::session::simulation::{Simulation, SimulationOptions};
 use crate::session::sweep::{self, MeasureFn};
 
-/// Runs `kvsim sweep` on the script of `options`, and prints the result, as CSV if `is_csv`.
+/// Runs `kvsim sweep` on the script of `options`, and prints the result, as CSV if `is_csv`. A saved
+/// result names the `command`.
 pub(crate) fn run_sweep(
-    sweep: Sweep,
+    mut sweep: Sweep,
+    command: String,
     options: &SessionOptions,
     is_csv: bool,
 ) -> Result<SessionStatus, ReplError> {
     let template = Template::read(options)?;
+    sweep.bind_placeholders(&template.placeholders());
     let configs = configs(&sweep, &options.simulation.given).map_err(CommandError::from)?;
-    template.check(&sweep)?;
+    template.check(&sweep, &configs)?;
     let save = options.save.as_deref();
     let target = save.map(|path| SaveTarget::for_findings(path, editor::confirm)).transpose()?;
 
@@ -58,10 +61,10 @@ pub(crate) fn run_sweep(
 
     // Try to save and to print before returning either error, so that one failure does not lose the
     // measurements.
-    let report = SweepReport { sweep, is_replay: false, runs };
+    let report = SweepReport { sweep, command, is_replay: false, runs };
     let is_partial = report.is_partial();
-    let saved =
-        target.map(|it| it.write_findings("kvsim sweep", &render::sweep::saved_findings(&report)));
+    let saved = target
+        .map(|it| it.write_findings(&report.command, &render::sweep::saved_findings(&report)));
     let printed = if is_csv {
         output.answers.write_all(&render::sweep::csv(&report))
     } else {
@@ -79,8 +82,8 @@ fn configs(sweep: &Sweep, given: &Overrides) -> Result<Vec<ClusterConfig>, Usage
     let mut configs = Vec::new();
     for values in sweep.combinations() {
         let mut changes = Vec::new();
-        for (Varied { name, .. }, value) in sweep.varied.iter().zip(&values) {
-            let Some(setting) = settings::find(name) else { continue };
+        for (Varied { name, setting, .. }, value) in sweep.varied.iter().zip(&values) {
+            let Some(setting) = setting else { continue };
             let change = latency::parse_flag(setting, value, &FileAccess::Any);
             changes.push(
                 change.map_err(|it| invalid_value(name, value, &it.replace("\n  tip: ", "; ")))?,
@@ -106,20 +109,20 @@ fn run_script(
     measure: MeasureFn,
 ) -> Result<(), CommandError> {
     let is_recording = false;
+    let simulation_options = SimulationOptions::new(config);
     let (simulation, _) =
-        Simulation::open(&SimulationOptions::new(config), None, is_recording, interrupt.clone())?;
+        Simulation::open(&simulation_options, None, is_recording, interrupt.clone())?;
     let mut output = Printer::silent();
     output.interrupt = interrupt.clone();
     let mut repl = Repl::new(Box::new(simulation), output, None, options);
     // Standard input can be read only once.
     repl.console.has_data_input = false;
 
-    let mut driver = RunDriver { sweep, mistake: None };
+    let mut driver = RunDriver { sweep, config: &simulation_options.config, mistake: None };
     script::run(&mut repl, script, &mut driver)?;
     if let Some(mistake) = driver.mistake {
         return Err(mistake.into());
     }
-    repl.console.finish_clients(&mut *repl.session, &mut driver);
     measure(repl.session.backend().simulator().expect("the session is a simulation"));
     Ok(())
 }
@@ -127,13 +130,15 @@ fn run_script(
 /// The driver of one run.
 struct RunDriver<'a> {
     sweep: &'a Sweep,
+    /// The configuration with which the run starts.
+    config: &'a ClusterConfig,
     /// The first error that is not a failed request.
     mistake: Option<Diagnostic>,
 }
 
 impl Driver for RunDriver<'_> {
     fn allow_in_script(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        Ok(check_allowed(self.sweep, parsed)?)
+        Ok(check_allowed(self.sweep, self.config, parsed)?)
     }
 
     fn judge(&mut self, result: &CommandResult) {
@@ -149,10 +154,22 @@ impl Driver for RunDriver<'_> {
     }
 }
 
-/// Refuses a command that writes a file, needs a person, or would defeat the sweep.
-fn check_allowed(sweep: &Sweep, parsed: &ParsedCommand) -> Result<(), UsageError> {
+/// Refuses a command that writes a file, needs a person, or would defeat the sweep in the run that
+/// starts with `config`.
+fn check_allowed(
+    sweep: &Sweep,
+    config: &ClusterConfig,
+    parsed: &ParsedCommand,
+) -> Result<(), UsageError> {
     let ParsedCommand { spec, command, .. } = parsed;
-    if let Some(name) = sweep.overruled_by(&command.changed_settings()) {
+    let altered = match command {
+        Command::Simulator(SimulatorCommand::Configure(change))
+        | Command::Session(SessionCommand::Reshape { change, .. }) => {
+            sweep.altered_by(change, config)
+        }
+        _ => None,
+    };
+    if let Some(name) = sweep.overruled_by(&command.changed_settings()).or(altered) {
         let problem = format!("the script sets `{name}` itself, with `{}`", spec.name);
         let hint = "remove that command, or vary a placeholder with another name in it";
         return Err(invalid(problem, hint));
@@ -229,14 +246,17 @@ impl Template {
         lines
     }
 
-    /// Checks that each name has an effect, and that every version of the script can run.
-    fn check(&self, sweep: &Sweep) -> Result<(), CommandError> {
+    fn placeholders(&self) -> Vec<String> {
         let statements = self.lines.iter().flat_map(|line| parse_line(line));
-        let used: Vec<String> =
-            statements.flat_map(|input| placeholders(&input.typed.text)).collect();
+        statements.flat_map(|input| placeholders(&input.typed.text)).collect()
+    }
 
-        for Varied { name, .. } in &sweep.varied {
-            if settings::find(name).is_none() && !used.contains(name) {
+    /// Checks that each name has an effect, and that every version of the script can run with its
+    /// one of the `configs`.
+    fn check(&self, sweep: &Sweep, configs: &[ClusterConfig]) -> Result<(), CommandError> {
+        let used = self.placeholders();
+        for Varied { name, setting, .. } in &sweep.varied {
+            if setting.is_none() && !used.contains(name) {
                 return Err(unknown_name(name, &used).into());
             }
         }
@@ -246,9 +266,9 @@ impl Template {
             return Err(invalid(problem, format!("add `--vary {name}` and its values")).into());
         }
 
-        for values in sweep.combinations() {
+        for (values, config) in sweep.combinations().into_iter().zip(configs) {
             for (number, line) in (1..).zip(self.filled_lines(sweep, &values)) {
-                self.check_line(sweep, &line).map_err(|error| {
+                self.check_line(sweep, config, &line).map_err(|error| {
                     let place = format!("with {}, line {number}", sweep.describe(&values));
                     error.diagnostic().context(place)
                 })?;
@@ -257,10 +277,15 @@ impl Template {
         Ok(())
     }
 
-    fn check_line(&self, sweep: &Sweep, line: &[u8]) -> Result<(), CommandError> {
+    fn check_line(
+        &self,
+        sweep: &Sweep,
+        config: &ClusterConfig,
+        line: &[u8],
+    ) -> Result<(), CommandError> {
         for input in parse_line(line) {
             let parsed = input.parsed.map_err(|refusal| refusal.error)?;
-            check_allowed(sweep, &parsed)?;
+            check_allowed(sweep, config, &parsed)?;
             self.access.check(&parsed)?;
         }
         Ok(())

@@ -206,7 +206,7 @@ impl SaveTarget {
                 return Err(not_written(&self.path, "nothing was measured", remedy));
             }
             FileFormat::Picture => (
-                svg::plots(&findings.headline, &findings.plots),
+                svg::findings(command, findings),
                 "It shows the plot. A .html file also has the table.",
             ),
             _ => (page::html(&PageData::Findings(&FindingsPage::new(command, findings))), OPEN_IT),

@@ -207,7 +207,9 @@ impl Session for Simulation {
             Command::Session(SessionCommand::Reset { confirmed }) => {
                 self.reset(confirmed, progress)
             }
-            Command::Session(SessionCommand::Sweep(sweep)) => self.sweep(sweep, progress),
+            Command::Session(SessionCommand::Sweep(sweep)) => {
+                self.sweep(sweep, &typed.text, progress)
+            }
             _ => return self.apply(typed, parsed, progress),
         };
 
@@ -238,10 +240,10 @@ impl Session for Simulation {
             return;
         }
         let cluster = &mut self.player.cluster;
-        let Some(end) = cluster.inspect().workload().end() else { return };
+        let end = cluster.inspect().workload().end().unwrap_or(Time::NEVER);
         let start = cluster.now();
         let mut show = |milestone| {
-            // `ycsb-load` ends at a time that is not known in advance.
+            // Only clients with `--for` end at a time that is known in advance.
             if end < Time::NEVER {
                 progress.show(milestone);
             }

@@ -12,6 +12,7 @@ use std::thread;
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::CtrlC;
+use crate::command::measures::Reading;
 use crate::command::sweep::{Run, Sweep};
 use crate::command::{CommandError, Milestone, ProgressFn};
 
@@ -84,17 +85,30 @@ fn run_one(
     let config = &configs[combination];
     let seed = config.seed.wrapping_add((number % sweep.seeds) as u64);
 
-    let mut results = Vec::new();
+    let mut run = None;
     let outcome =
         experiment(combination, ClusterConfig { seed, ..config.clone() }, &mut |cluster| {
-            // Some measures come from the clients' report.
-            cluster.stop_clients();
-            results = sweep.measures().iter().map(|measure| measure.value(cluster)).collect();
+            // The clients end as they do at the end of a script.
+            cluster.finish_clients(|_| {});
+            run = Some(measure(sweep, cluster, combination, seed));
         });
 
     if let Err(error) = outcome {
         let values = sweep.describe(&sweep.combinations()[combination]);
         return Err(error.diagnostic().context(format!("with {values} and seed {seed}")).into());
     }
-    Ok(Run { combination, seed, results })
+    Ok(run.expect("an experiment that succeeds has its cluster measured"))
+}
+
+fn measure(sweep: &Sweep, cluster: &Cluster, combination: usize, seed: u64) -> Run {
+    let reading = Reading::of_whole_run(cluster);
+    let nodes = cluster.world_view().all_nodes_ever().count();
+    Run {
+        combination,
+        seed,
+        results: sweep.measures().iter().map(|measure| measure.value(&reading)).collect(),
+        depends_on_ring: nodes > usize::from(cluster.config().replicas),
+        has_unmeasured_clients: cluster.inspect().workload().is_unmeasured(cluster.now()),
+        has_uncounted_losses: cluster.inspect().has_uncounted_losses(),
+    }
 }

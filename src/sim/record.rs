@@ -4,6 +4,7 @@ pub(crate) mod activity;
 pub(crate) mod detection;
 mod digest;
 pub(crate) mod explain;
+pub(crate) mod leadership;
 pub(crate) mod metrics;
 pub(crate) mod recorder;
 pub(crate) mod storage;

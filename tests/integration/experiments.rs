@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::cli::{json, kvsim, parsed, text};
 
 const SEEDS: [u64; 3] = [1, 2, 3];
-/// The field of a sweep's run that has its goodput.
+/// The field of a sweep's run, and of the clients' report, that has the goodput.
 const GOODPUT: &str = "goodput_per_second";
 
 /// The JSON output of one run of the program.
@@ -78,7 +78,7 @@ impl Session {
 
     /// Returns the successful requests per second.
     fn goodput(&self) -> f64 {
-        self.total("successes") / (self.total("to_us") / 1e6)
+        number(&self.report()[GOODPUT])
     }
 
     /// Returns the share of the time for which the busiest node worked.

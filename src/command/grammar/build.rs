@@ -189,12 +189,18 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
         Some(preset) => ClientsOptions::from_preset(load, preset),
         None => ClientsOptions::new(load),
     };
+    let duration = args.flag("--for", units::duration).unwrap_or(defaults.duration);
+    let warmup = args.flag("--warmup", units::duration).unwrap_or(defaults.warmup);
+    if warmup >= duration {
+        return Err(args.bad_flag("--warmup", "must be shorter than `--for`, which includes it"));
+    }
     let size =
         |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
     Ok(Command::Simulator(SimulatorCommand::Clients(ClientsOptions {
         reads: args.flag("--mix", units::mix).unwrap_or(defaults.reads),
         level: args.request().level,
-        duration: args.flag("--for", units::duration).unwrap_or(defaults.duration),
+        duration,
+        warmup,
         keys: args.flag("--keys", whole_number).unwrap_or(defaults.keys),
         limits_keys: args.has("--keys"),
         zipf: args.flag("--zipf", units::exponent).unwrap_or(defaults.zipf),
@@ -234,7 +240,7 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
 /// `sweep NAME VALUE..`
 pub(super) fn sweep(args: &mut Args) -> Result<Command, UsageError> {
     let name = args.value(settings::find)?.name.to_owned();
-    let varied = vec![Varied { name, values: args.texts() }];
+    let varied = vec![Varied::new(name, args.texts())];
     let measures = args.flag("--measure", |text| Some(text.to_owned()));
     let sweep = Sweep::new(varied, args.flag("--seeds", count), measures.as_deref())?;
     Ok(Command::Session(SessionCommand::Sweep(sweep)))

@@ -166,6 +166,11 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         required("D", ArgKind::Lifetime),
         "how long the clients run (default: until `clients stop`)",
     ),
+    option(
+        "--warmup",
+        required("D", ArgKind::Duration),
+        "leaves the first D of the run out of the report and of sweeps (default: 0s)",
+    ),
     CONSISTENCY,
     option(
         "--keys",

@@ -727,10 +727,11 @@ pub static SPECS: &[Spec] = &[
         )
         .summary(
             "Lists the settings, or changes one on all nodes. Each takes the same values as its \
-             command-line flag. To change `nodes`, `zones`, `replicas`, `vnodes` or `seed`, kvsim \
-             replays the session on a new cluster, and says which results differ. In a data \
-             directory, that works only in the session that created it. A data directory stores \
-             `sync` and `cache-entries` for later sessions.",
+             command-line flag. To change `nodes`, `zones`, `replicas`, `vnodes`, `seed`, `phi`, \
+             `hints` or `repair`, kvsim replays the session on a new cluster, and compares the \
+             results, the anomalies and the clients. In a data directory, that works only in the \
+             session that created it. A data directory stores `sync` and `cache-entries` for \
+             later sessions.",
         )
         .example("config sync always")
         .build(build::config),
@@ -741,7 +742,7 @@ pub static SPECS: &[Spec] = &[
         .on_nodes(USE_SIMULATOR)
         .summary(
             "Replays this session in memory for each value of a setting, with several seeds, and \
-             leaves it unchanged. Shows the mean and the range over the seeds, as a table and a \
+             leaves it unchanged. Shows the mean with its confidence interval, as a table and a \
              plot, which `save plot.svg` then draws. In your shell, `kvsim sweep` does the same \
              for a script, and can also vary its numbers, such as the clients' rate.",
         )

@@ -82,7 +82,11 @@ fn every_command_parses_with_all_arguments() {
             for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);
                 if let Some(value) = flag.value {
-                    let word = if flag.name == "--measure" { "p99" } else { sample(value.kind) };
+                    let word = match flag.name {
+                        "--measure" => "p99",
+                        "--warmup" => "0s",
+                        _ => sample(value.kind),
+                    };
                     line += &format!(" {word}");
                 }
             }

@@ -8,25 +8,28 @@ use crate::command::wrap::{clipped, widest};
 /// The layout of a line plot. All its numbers are places.
 #[derive(Debug)]
 pub(crate) struct PlotLayout {
-    /// The place and label of each tick of the horizontal axis, from left to right.
-    pub x_ticks: Vec<(f64, String)>,
+    /// The ticks of the horizontal axis, from left to right.
+    pub x_ticks: Vec<Tick>,
     /// The same for the vertical axis, from bottom to top. Both ends have a tick.
-    pub y_ticks: Vec<(f64, String)>,
+    pub y_ticks: Vec<Tick>,
     /// Each curve's legend entry and continuous segments.
     pub curves: Vec<(String, Vec<Stroke>)>,
     /// The error bars whose ends differ.
     pub error_bars: Vec<ErrorBar>,
-    /// True if the points belong to names, and are few enough to get a marker each.
+    /// True if the points belong to given ticks, and are few enough to get a marker each.
     pub has_markers: bool,
     /// The left place, right place and label of each band.
     pub bands: Vec<(f64, f64, String)>,
 }
 
+/// The place of a tick, and its label.
+type Tick = (f64, String);
+
 /// A polyline of (x, y) places. Points that the scales cannot show are omitted.
 type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
-    /// Converts a plot from data values to places. Unless the horizontal axis has names, round
+    /// Converts a plot from data values to places. Unless the horizontal axis has its own, round
     /// ticks divide it into at most `x_steps` parts. A linear vertical axis includes zero.
     pub(crate) fn new(plot: &Plot, x_steps: usize) -> PlotLayout {
         let is_visible = |bar: &&ErrorBar| {
@@ -55,15 +58,13 @@ impl PlotLayout {
         }
 
         let y = Axis::new(plot.y_scale, &ys, Y_STEPS);
-        let (x, x_ticks) = if plot.x_names.is_empty() {
+        let (x, x_ticks) = if plot.x_ticks.is_empty() {
             let x = Axis::new(Scale::Linear, &xs, x_steps).trimmed(&xs);
             let ticks = x.labels();
             (x, ticks)
         } else {
-            let x = Axis::for_names(plot.x_names.len());
-            let places = x.ticks.iter().map(|tick| x.place(*tick));
-            let ticks = places.zip(plot.x_names.clone()).collect();
-            (x, ticks)
+            let x = Axis { scale: Scale::Linear, low: 0.0, high: 1.0, ticks: Vec::new() };
+            (x, plot.x_ticks.clone())
         };
 
         let curves = plot.curves.iter().enumerate().map(|(curve, (name, points))| {
@@ -83,7 +84,7 @@ impl PlotLayout {
             y_ticks: y.labels(),
             curves: curves.collect(),
             error_bars: error_bars.collect(),
-            has_markers: (1..=MAX_MARKERS).contains(&plot.x_names.len()),
+            has_markers: (1..=MAX_MARKERS).contains(&plot.x_ticks.len()),
             bands: bands.collect(),
         }
     }
@@ -91,29 +92,47 @@ impl PlotLayout {
     /// Returns the ticks of the horizontal axis in one or two rows, in which their labels fit side
     /// by side if the axis is as long as `columns` characters. If two rows are not enough, ticks
     /// are left out. The labels are escaped, and long ones are clipped.
-    pub(crate) fn x_tick_rows(&self, columns: usize) -> Vec<Vec<(f64, String)>> {
-        let distance = match &self.x_ticks[..] {
-            [(first, _), (second, _), ..] => second - first,
-            _ => 1.0,
-        };
-        let room = distance * columns as f64;
+    pub(crate) fn x_tick_rows(&self, columns: usize) -> Vec<Vec<Tick>> {
+        let distance = self.x_ticks.windows(2).map(|pair| pair[1].0 - pair[0].0).reduce(f64::min);
+        let room = distance.unwrap_or(1.0) * columns as f64;
         let max_width = (room as usize).saturating_sub(LABEL_GAP).max(UNCLIPPED_LABEL);
         let ticks = self.x_ticks.iter().map(|(place, label)| (*place, clipped(label, max_width)));
-        let ticks: Vec<_> = ticks.collect();
+        let ticks: Vec<Tick> = ticks.collect();
 
-        let needed = widest(ticks.iter().map(|(_, label)| label)) + LABEL_GAP;
-        let stride = (needed as f64 / room).ceil() as usize;
-        let row = |first| ticks.iter().skip(first).step_by(stride).cloned().collect();
-        if stride == 2 { vec![row(0), row(1)] } else { vec![row(0)] }
+        let (first_row, others) = fill_row(ticks.clone(), columns, LABEL_GAP);
+        let (second_row, left_out) = fill_row(others, columns, LABEL_GAP);
+        if !left_out.is_empty() {
+            let (row, _) = fill_row(ticks, columns, SPARSE_GAP);
+            return vec![row];
+        }
+        if second_row.is_empty() { vec![first_row] } else { vec![first_row, second_row] }
     }
 }
 
-/// Returns what is added to each x of a curve. At a name, the curves stand side by side, so that
-/// their markers and error bars do not hide each other.
+/// Splits `ticks` into those whose labels fit into one row, `gap` apart, and the others.
+fn fill_row(ticks: Vec<Tick>, columns: usize, gap: usize) -> (Vec<Tick>, Vec<Tick>) {
+    let mut free_from = f64::MIN;
+    ticks.into_iter().partition(|(place, label)| {
+        let centre = place * columns as f64;
+        let half_width = (widest([label]) + gap) as f64 / 2.0;
+        let fits = centre - half_width >= free_from;
+        if fits {
+            free_from = centre + half_width;
+        }
+        fits
+    })
+}
+
+/// Returns what is added to each x of a curve. At a given tick, the curves stand side by side, so
+/// that their markers and error bars do not hide each other.
 fn shift(plot: &Plot, curve: usize) -> f64 {
+    if plot.x_ticks.is_empty() {
+        return 0.0;
+    }
     let curves = plot.curves.len() as f64;
-    // Together they take at most half of the way to the next name.
-    let step = (CURVE_DISTANCE * plot.x_names.len() as f64).min(0.5 / curves);
+    // Together they take at most half of the way to the next tick.
+    let distances = plot.x_ticks.windows(2).map(|pair| pair[1].0 - pair[0].0);
+    let step = CURVE_DISTANCE.min(0.5 * distances.fold(1.0, f64::min) / curves);
     step * (curve as f64 - (curves - 1.0) / 2.0)
 }
 
@@ -154,12 +173,6 @@ impl Axis {
         Axis { scale, low, high, ticks }
     }
 
-    /// Returns an axis with a tick for each index below `count`, and half a step beyond both ends.
-    fn for_names(count: usize) -> Axis {
-        let ticks = (0..count).map(|index| index as f64).collect();
-        Axis { scale: Scale::Linear, low: -0.5, high: count as f64 - 0.5, ticks }
-    }
-
     /// Ends the axis at the greatest value instead of the tick after it, if at least three ticks
     /// remain.
     fn trimmed(mut self, values: &[f64]) -> Axis {
@@ -181,7 +194,7 @@ impl Axis {
         ((scaled(value) - low) / (high - low)).clamp(0.0, 1.0)
     }
 
-    fn labels(&self) -> Vec<(f64, String)> {
+    fn labels(&self) -> Vec<Tick> {
         self.ticks.iter().map(|tick| (self.place(*tick), shortest(*tick))).collect()
     }
 }
@@ -269,10 +282,12 @@ fn can_show(scale: Scale, value: f64) -> bool {
 const Y_STEPS: usize = 6;
 /// More markers would hide their curve.
 const MAX_MARKERS: usize = 24;
-/// The share of the horizontal axis between the points that two curves have at one name.
+/// The share of the horizontal axis between the points that two curves have at one tick.
 const CURVE_DISTANCE: f64 = 0.014;
 /// The columns between two labels of the horizontal axis.
 const LABEL_GAP: usize = 1;
+/// The same if some ticks are left out anyway.
+const SPARSE_GAP: usize = 3;
 /// A label of this many columns is never clipped. Its neighbours make room instead.
 const UNCLIPPED_LABEL: usize = 16;
 /// A rounding error of this size adds no tick.

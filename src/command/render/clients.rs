@@ -7,8 +7,9 @@
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
-    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, Increments, Load,
-    LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics, Preload, Preset, QueueDrops, Stall,
+    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, FromWarmup,
+    Increments, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics, Preload, Preset,
+    QueueDrops, Stall,
 };
 
 use super::metrics::by_kind;
@@ -61,7 +62,7 @@ pub(crate) fn clients_sample(sample: &ClientsSample) -> String {
         0 => "no errors".to_owned(),
         _ => format!("{}% errors", significant(error_percent)),
     });
-    if let Some(p99) = sample.p99 {
+    if let Some(p99) = sample.latencies.p99 {
         parts.push(format!("p99 {}", timespan(p99)));
     }
     format!("Clients: {}.", parts.join(", "))
@@ -85,14 +86,38 @@ pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (V
 
 /// Writes everything except the plots.
 fn summary(out: &mut TextWriter, report: &ClientsReport) {
-    let total = shown_total(report);
-    let failures = failures(&report.operations);
+    let warmup = report.options.warmup;
+    if report.sample.is_none() && warmup > Duration::ZERO {
+        let warmup = timespan(warmup);
+        out.lead(&format!(
+            "The clients ended in their warm-up of {warmup}, so nothing was measured."
+        ));
+        if let Some(increments) = report.increments {
+            lost_updates(out, increments);
+        }
+        return;
+    }
+
+    let sample = report.sample.unwrap_or_default();
+    let failures = failures(&report.operations, sample.from_warmup);
     out.lead(&format!(
         "{} succeeded in {} ({} per second), and {failures}.",
-        counted(total.successes, "request"),
-        timespan(total.to),
-        rate(total.goodput())
+        counted(sample.timely_successes(), "request"),
+        timespan(report.total.to - report.total.from),
+        rate(report.goodput())
     ));
+    if report.late_successes > 0 {
+        let late = grouped(report.late_successes);
+        out.dim(&format!("{late} more succeeded only after the load had ended."));
+    }
+    if warmup > Duration::ZERO {
+        let mut line = format!("The warm-up of {} is left out", timespan(warmup));
+        if sample.from_warmup.successes > 0 {
+            let successes = grouped(sample.from_warmup.successes);
+            line += &format!(", but {successes} of these successes began in it");
+        }
+        out.dim(&(line + "."));
+    }
     errors(out, report);
     by_kind(out, &report.operations, "client");
 
@@ -117,18 +142,8 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     }
 }
 
-/// Returns the totals of the run. Many late successes are left out and reported apart, because they
-/// would push goodput above capacity.
-fn shown_total(report: &ClientsReport) -> LoadInterval {
-    if report.late_successes > report.total.successes / LATE_DIVISOR {
-        report.without_late_successes()
-    } else {
-        report.total.clone()
-    }
-}
-
 /// Returns a phrase such as `3 failed and 1 may or may not have worked`.
-fn failures(operations: &[OperationMetrics]) -> String {
+fn failures(operations: &[OperationMetrics], from_warmup: FromWarmup) -> String {
     let failed: u64 = operations.iter().map(|op| op.failed).sum();
     let indeterminate: u64 = operations.iter().map(|op| op.indeterminate).sum();
 
@@ -138,6 +153,9 @@ fn failures(operations: &[OperationMetrics]) -> String {
     }
     if indeterminate > 0 {
         parts.push(format!("{} may or may not have worked", grouped(indeterminate)));
+    }
+    if from_warmup.failures > 0 {
+        parts.push(format!("{} from the warm-up got an error", grouped(from_warmup.failures)));
     }
     if parts.is_empty() { "none failed".to_owned() } else { list(&parts) }
 }
@@ -149,7 +167,8 @@ fn stalls(out: &mut TextWriter, report: &ClientsReport) {
 
     let requests = counted(requests, "request");
     let threshold = timespan(threshold);
-    let client_time = report.took.as_micros().saturating_mul(clients as u64);
+    let measured_time = report.took - report.total.from;
+    let client_time = measured_time.as_micros().saturating_mul(clients as u64);
     let share = share(waited.as_micros(), client_time);
     out.line(&format!(
         "{requests} stalled for over {threshold}, which took {share} of the clients' time."
@@ -278,20 +297,15 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Writes the rates of the whole run, and the node that limits them.
 fn rates(out: &mut TextWriter, report: &ClientsReport) {
-    let total = shown_total(report);
+    let total = &report.total;
     let is_open_loop = matches!(report.options.load, Load::Rate(_));
     if is_open_loop || report.options.retries > 0 {
         let offered = rate(total.per_second(total.offered));
         let attempts = rate(total.per_second(total.attempts));
         out.line(&format!(
             "Per second: {offered} requests offered, {attempts} attempts, {} successes.",
-            rate(total.goodput())
+            rate(report.goodput())
         ));
-    }
-
-    let late = report.total.successes - total.successes;
-    if late > 0 {
-        out.line(&format!("{} more succeeded only after the load had ended.", grouped(late)));
     }
 
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
@@ -315,7 +329,7 @@ fn drops(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 /// Formats a rate without rounding a nonzero value to 0.
-fn rate(per_second: f64) -> String {
+pub(super) fn rate(per_second: f64) -> String {
     if per_second > 0.0 && per_second < 1.0 {
         "<1".to_owned()
     } else {
@@ -422,7 +436,5 @@ fn seconds(time: Duration) -> f64 {
     time.as_micros() as f64 / Duration::SECOND.as_micros() as f64
 }
 
-/// Successes after the end of the load are reported if they exceed a twentieth of all successes.
-const LATE_DIVISOR: u64 = 20;
 /// The most faults that a plot shows. Each is a shaded band, whose label takes a row.
 const MAX_BANDS: usize = 8;

@@ -36,8 +36,10 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::measures::{MEASURES, Measure};
-use crate::command::response::SettingChange;
-use crate::command::response::{KeyResult, LoadReport, NodeResult, Response, StoreResponse};
+use crate::command::response::{
+    Comparison, KeyResult, LoadReport, NodeResult, ReplayReport, Response, SettingChange,
+    StoreResponse,
+};
 use crate::command::settings::{SettingReport, SettingValue};
 
 /// One line of output, with the `fields` of a response or an error.
@@ -196,7 +198,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Settings(settings) => merge(settings.iter().map(setting)),
         Response::Configured(change) => setting_change(change),
         Response::Replayed { change, replayed } => {
-            merge([setting_change(change), derived(replayed)])
+            merge([setting_change(change), derived(replayed), comparison(replayed)])
         }
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
@@ -637,10 +639,13 @@ fn clients_started(options: &ClientsOptions, until: Time, preload: Option<Preloa
 }
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
+    let from_warmup = report.sample.map(|sample| sample.from_warmup);
     merge([
         json!({ "done": true }),
         clients_load(&report.options),
         with_time_base(derived(report), base),
+        json!({ "goodput_per_second": report.sample.map(|sample| sample.goodput()) }),
+        optional("from_warmup", from_warmup.filter(|_| report.options.warmup > Duration::ZERO)),
     ])
 }
 
@@ -652,6 +657,26 @@ fn setting(SettingReport { setting, value, .. }: &SettingReport) -> Value {
 
 fn setting_change(SettingChange { old, new, effects }: &SettingChange) -> Value {
     merge([setting(new), json!({ "was": old, "evicted": effects.evicted })])
+}
+
+/// Returns the measures before and after a replay. The lost writes also stand apart, so that a
+/// program can test one field.
+fn comparison(report: &ReplayReport) -> Value {
+    let pair = |before: Value, after: Value| json!({ "before": before, "after": after });
+    let mut measures = json!({});
+    for Comparison { measure, before, after } in &report.measures {
+        measures[measure.field()] = pair(measured(*before), measured(*after));
+    }
+    measures["waiting"] = pair(report.before.waiting.into(), report.after.waiting.into());
+    json!({ "lost_writes": measured(report.measure("lost_writes").after), "measures": measures })
+}
+
+/// Returns the value of a measure. A whole number has no fraction.
+pub(super) fn measured(value: Option<f64>) -> Value {
+    match value {
+        Some(value) if value == (value as i64) as f64 => json!(value as i64),
+        value => json!(value),
+    }
 }
 
 /// Describes the load that `clients` generates.

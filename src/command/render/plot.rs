@@ -289,11 +289,11 @@ impl Canvas {
         index
     }
 
-    /// Draws an error bar with its caps, unless both ends are in the same cell.
+    /// Draws an error bar with its caps, unless it is shorter than a row.
     fn error_bar(&mut self, bar: &ErrorBar, color: AnsiColor) {
         let top = self.index((bar.x, bar.high));
         let bottom = self.index((bar.x, bar.low));
-        if top == bottom {
+        if (bar.high - bar.low) * ((self.rows - 1) as f64) < 1.0 {
             return;
         }
         for index in (top..=bottom).step_by(self.columns) {

@@ -1,8 +1,12 @@
 //! Renders the responses to `config`.
 
+use kvsim_core::types::Duration;
+
 use super::TextWriter;
-use crate::command::numbers::{counted, grouped, percent, plural};
-use crate::command::response::{ReplayReport, SettingChange};
+use super::clients::rate;
+use crate::command::measures::{Role, Unit};
+use crate::command::numbers::{counted, grouped, percent, plural, significant, timespan};
+use crate::command::response::{ClusterSummary, Comparison, ReplayReport, SettingChange};
 use crate::command::settings::SettingReport;
 
 /// Shows one setting with its meaning, or a table of several.
@@ -39,7 +43,19 @@ pub(super) fn changed(out: &mut TextWriter, SettingChange { old, new, effects }:
 
 /// Shows a change that has replayed the session on a new cluster, with the numbers that differ.
 pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, report: &ReplayReport) {
-    let ReplayReport { commands, differences, before, after } = *report;
+    let ReplayReport { commands, differences, before, after, .. } = *report;
+    // Even an equal number may stand for other writes than before.
+    let lost = report.measure("lost_writes");
+    let has_lost_writes = commands > 0 && lost.after > Some(0.0);
+    if has_lost_writes {
+        let writes = counted(lost.after.unwrap_or_default() as u64, "acknowledged write");
+        let was = shown(lost.before, Unit::Count);
+        out.line(&format!("The new cluster has lost {writes} (was {was})."));
+        if lost.after >= lost.before {
+            out.line("`back` undoes this change.");
+        }
+    }
+
     changed(out, change);
     // For `config nodes`, the first line has said as much.
     if after.nodes != before.nodes && change.new.setting.name != "nodes" {
@@ -57,9 +73,64 @@ pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, report: &Re
         let keys = counted(after.keys, "key");
         out.line(&format!("The nodes that are up hold {keys} (was {}).", grouped(before.keys)));
     }
-    if commands > 0 {
-        let commands = counted(commands as u64, "command");
-        let verdict = if differences == 0 { ", and no outcome changed" } else { "" };
-        out.dim(&format!("Replayed {commands} on the new cluster{verdict}."));
+    if commands == 0 {
+        return;
+    }
+
+    clients(out, report);
+    for Comparison { measure, before, after } in &report.measures {
+        let is_count = measure.role == Role::Anomaly || measure.name == "failed";
+        let was_shown = has_lost_writes && measure.name == lost.measure.name;
+        if is_count && before != after && !was_shown {
+            let [before, after] = [*before, *after].map(|count| shown(count, Unit::Count));
+            out.line(&format!("The number of {} is {after} (was {before}).", measure.label));
+        }
+    }
+
+    let commands = counted(commands as u64, "command");
+    let is_alike = differences == 0 && !report.measures.iter().any(Comparison::differs);
+    let verdict = if is_alike {
+        ", with the same errors and the same values read"
+    } else {
+        " on the new cluster"
+    };
+    out.dim(&format!("Replayed {commands}{verdict}."));
+}
+
+/// Compares the last run of clients on the two clusters, if there was one.
+fn clients(out: &mut TextWriter, report: &ReplayReport) {
+    let rows = ["goodput", "error_share", "p99"].map(|name| report.measure(name));
+    if rows.iter().all(|row| row.before.is_none() && row.after.is_none()) {
+        return;
+    }
+    let names = ["successes per second", "errors", "p99"];
+    let rows = names.into_iter().zip(rows).map(|(name, Comparison { measure, before, after })| {
+        [name.to_owned(), shown(before, measure.unit), shown(after, measure.unit)]
+    });
+    out.table(["clients", "before", "after"], 1, rows);
+
+    let ReplayReport { before, after, .. } = report;
+    let many_wait = |summary: &ClusterSummary| summary.waiting > summary.ended / WAITING_DIVISOR;
+    if many_wait(before) || many_wait(after) {
+        out.line(&format!(
+            "This leaves out the requests that still wait: {} before, and {} after.",
+            grouped(before.waiting),
+            grouped(after.waiting)
+        ));
     }
 }
+
+/// Formats the value of a measure as the clients' report does.
+fn shown(value: Option<f64>, unit: Unit) -> String {
+    let Some(value) = value else { return "-".to_owned() };
+    match unit {
+        Unit::PerSecond => rate(value),
+        Unit::Percent => format!("{}%", significant(value)),
+        Unit::Micros => timespan(Duration::from_micros(value as u64)),
+        Unit::Count => grouped(value as u64),
+        Unit::Ratio | Unit::Seconds => significant(value),
+    }
+}
+
+/// Requests that still wait are mentioned if they exceed a twentieth of those that have ended.
+const WAITING_DIVISOR: u64 = 20;

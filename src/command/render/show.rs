@@ -68,7 +68,7 @@ fn bar_chart(out: &mut TextWriter, stats: &StatsReport) {
 }
 
 fn availability(out: &mut TextWriter, counts: Availability) {
-    let Availability { keys, no_quorum, no_replica, partial_quorum } = counts;
+    let Availability { keys, no_quorum, no_replica, partial_quorum, .. } = counts;
     let part = |count: u64| {
         format!("{} of {} ({})", grouped(count), counted(keys, "key"), share(count, keys))
     };

@@ -173,7 +173,7 @@ const SERIES: [Series; 3] = [
     },
     Series {
         label: "p99",
-        value: |sample| Some(sample.p99?.as_micros() as f64),
+        value: |sample| Some(sample.latencies.p99?.as_micros() as f64),
         format: |us| timespan(Duration::from_micros(us as u64)),
     },
 ];

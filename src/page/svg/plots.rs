@@ -4,12 +4,12 @@ use kvsim_core::types::escape;
 use kvsim_sim::api::recording::PlotImage;
 
 use super::{COLORS, Point, Svg};
-use crate::command::findings::{MAX_CURVES, Plot};
+use crate::command::findings::{Findings, MAX_CURVES, Plot};
 use crate::command::render::PlotLayout;
 use crate::command::wrap::{clipped, fold, widest};
 
-/// Draws the headline with all plots below it.
-pub fn plots(headline: &str, plots: &[Plot]) -> String {
+/// Draws the headline, all plots below it, and then the `notes` in small print.
+pub fn plots(headline: &str, plots: &[Plot], notes: &[String]) -> String {
     let mut sheet = Sheet::new();
     for line in wrapped(headline, HEADLINE_COLUMNS) {
         let y = sheet.row(HEADLINE_ROW);
@@ -19,7 +19,21 @@ pub fn plots(headline: &str, plots: &[Plot]) -> String {
         sheet.y += 20.0;
         sheet.plot(plot);
     }
+    for note in notes {
+        sheet.y += GAP;
+        for line in wrapped(note, NOTE_COLUMNS).iter().take(MAX_NOTE_LINES) {
+            let y = sheet.row(ROW);
+            sheet.body.text((LEFT, y), "small dim", line);
+        }
+    }
     sheet.finish(headline)
+}
+
+/// Draws the plots of a result, with its remarks and the `command` that has produced it.
+pub fn findings(command: &str, findings: &Findings) -> String {
+    let mut notes = vec![findings.remarks.join(" "), command.to_owned()];
+    notes.retain(|note| !note.is_empty());
+    plots(&findings.headline, &findings.plots, &notes)
 }
 
 /// Draws one plot for the page.
@@ -231,6 +245,9 @@ const SAMPLE: f64 = 48.0;
 const HEADLINE_COLUMNS: usize = 62;
 const TITLE_COLUMNS: usize = 36;
 const MAX_TITLE_LINES: usize = 4;
+const NOTE_COLUMNS: usize = 90;
+/// A command may hold a whole script.
+const MAX_NOTE_LINES: usize = 12;
 /// The ticks divide the horizontal axis into at most this many parts.
 const MAX_X_STEPS: usize = 8;
 /// Curves with at most this many points also get markers.

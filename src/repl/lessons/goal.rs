@@ -11,7 +11,7 @@ use kvsim_core::types::Time;
 use kvsim_sim::api::MemberState;
 use kvsim_sim::cluster::Cluster;
 
-use crate::command::measures::{self, MEASURES, Period, Unit};
+use crate::command::measures::{self, MEASURES, Period, Reading, Unit};
 use crate::command::{escape, units};
 
 /// A condition that compares a cluster property with a number or a word.
@@ -71,8 +71,9 @@ impl Baseline {
     /// Captures the cluster's current state.
     pub(crate) fn capture(cluster: &Cluster) -> Baseline {
         let totals = MEASURES.iter().filter(|measure| measure.period == Period::Session);
+        let reading = Reading::of_last_advance(cluster);
         Baseline {
-            totals: totals.map(|measure| (measure.name, measure.value(cluster))).collect(),
+            totals: totals.map(|measure| (measure.name, measure.value(&reading))).collect(),
             copies: copies(cluster),
             time: cluster.now(),
         }
@@ -80,11 +81,11 @@ impl Baseline {
 
     /// Returns the value of a measure, without what happened before the baseline.
     fn since(&self, measure: &measures::Measure, cluster: &Cluster) -> Option<f64> {
-        let value = measure.value(cluster)?;
+        let value = measure.value(&Reading::of_last_advance(cluster))?;
         match measure.period {
             // A total can fall, because a node forgets its cache misses when it crashes.
             Period::Session => Some((value - self.totals[measure.name]?).max(0.0)),
-            Period::Clients => match cluster.inspect().workload().measurement() {
+            Period::Clients => match cluster.inspect().workload().last_advance() {
                 Some(measurement) if measurement.began < self.time => None,
                 _ => Some(value),
             },

@@ -8,7 +8,6 @@ use kvsim_sim::api::AdminResult;
 use kvsim_sim::api::recording::{AsText, RecordedEvent, ShortKey};
 use kvsim_sim::cluster::Cluster;
 
-use crate::command::findings::Findings;
 use crate::command::render::{TextStyle, clients_with_plots, sweep, text};
 use crate::command::{CommandResult, Response, escape};
 use crate::page::{self, svg};
@@ -99,18 +98,18 @@ fn picture(response: &Response) -> Option<Picture> {
             Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
         }
         Response::Swept(report) => {
-            let Findings { headline, plots, .. } = sweep::saved_findings(report);
-            if plots.is_empty() {
+            let findings = sweep::saved_findings(report);
+            if findings.plots.is_empty() {
                 return None;
             }
-            Picture::Svg(svg::plots(&headline, &plots))
+            Picture::Svg(svg::findings(&report.command, &findings))
         }
         Response::ClientsEnded(report) => {
             let (_, plots) = clients_with_plots(report, TextStyle::default());
             if plots.is_empty() {
                 return None;
             }
-            Picture::Svg(svg::plots("The clients over time", &plots))
+            Picture::Svg(svg::plots("The clients over time", &plots, &[]))
         }
         _ => return None,
     })

@@ -1,4 +1,5 @@
-//! Changes of the cluster's *shape*, such as `config replicas 5`.
+//! Changes of the cluster's *shape*, such as `config replicas 5`, and of the settings that a node
+//! reads when it starts.
 //!
 //! A running cluster cannot change these settings. So the session is replayed on a cluster that has
 //! had the new value from the start, and the user learns what came out differently. The command
@@ -14,9 +15,10 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::Simulation;
 use super::journal::command_texts;
 use super::replay::ReplayError;
+use crate::command::measures::{MEASURES, Measure, Reading, Role};
 use crate::command::numbers::{counted, plural};
-use crate::command::response::{ClusterSummary, ReplayReport, SettingChange};
-use crate::command::settings::{self, Change, Override};
+use crate::command::response::{ClusterSummary, Comparison, ReplayReport, SettingChange};
+use crate::command::settings::{self, Change, Override, SettingReport};
 use crate::command::{CommandError, CommandResult, Response, UsageError};
 use crate::session::progress::Progress;
 
@@ -31,22 +33,37 @@ impl Simulation {
         let config = change.apply(&self.player.start).map_err(UsageError::from)?;
         let mut report = SettingChange::new(change.setting, &self.player.start, &config);
         let before = summary(self.cluster());
+        let mut measures = measure(self.cluster());
         if config == *self.player.start {
-            let replayed = ReplayReport { commands: 0, differences: 0, before, after: before };
+            let replayed =
+                ReplayReport { commands: 0, differences: 0, before, after: before, measures };
             return Ok(Response::Replayed { change: report, replayed });
         }
 
         self.check_directory(&report, &config, confirmed)?;
+        let had_written = self.cluster().inspect().has_written();
         let past = self.replayable_past().map_err(cannot_replay)?;
         let commands = command_texts(past.iter().filter(|entry| entry.shape().is_none())).len();
         self.rebuild(config, self.journal.cursor(), past, progress).map_err(cannot_replay)?;
 
         let after = summary(self.cluster());
+        for (old, new) in measures.iter_mut().zip(measure(self.cluster())) {
+            old.after = new.after;
+        }
         let differences = mem::take(&mut self.player.differences);
-        let replayed = ReplayReport { commands, differences: differences.len(), before, after };
+        let replayed =
+            ReplayReport { commands, differences: differences.len(), before, after, measures };
         report.effects.notes = first_differences(differences);
         report.effects.notes.extend(too_few_nodes(self.cluster()));
-        if let Some(directory) = &self.directory {
+        if self.cluster().inspect().workload().is_unmeasured(self.cluster().now()) {
+            report.effects.notes.push(UNMEASURED_CLIENTS.to_owned());
+        }
+        if self.cluster().inspect().has_uncounted_losses() {
+            report.effects.notes.push(UNCOUNTED_LOSSES.to_owned());
+        }
+        if let Some(directory) = &self.directory
+            && had_written
+        {
             let path = directory.name();
             self.note(format!(
                 "this has replaced the data in {path}; `back` undoes it until you exit"
@@ -55,11 +72,11 @@ impl Simulation {
         Ok(Response::Replayed { change: report, replayed })
     }
 
-    /// Returns a confirmation prompt if `change` would rebuild the data directory.
+    /// Returns a confirmation prompt if `change` would rebuild keys in the data directory.
     pub fn question_before_reshape(&self, change: &Override) -> Option<String> {
         let directory = self.directory.as_ref().filter(|directory| directory.is_new())?;
         let config = change.apply(&self.player.start).ok()?;
-        if config == *self.player.start {
+        if config == *self.player.start || !self.cluster().inspect().has_written() {
             return None;
         }
         Some(format!("Replay this session, and replace the data in {}?", directory.name()))
@@ -75,17 +92,13 @@ impl Simulation {
         let Some(directory) = &self.directory else { return Ok(()) };
         let path = directory.name();
         if !directory.is_new() {
-            let defaults = settings::defaults();
-            let shape = settings::difference(&defaults, config)
-                .filter(|(setting, _)| setting.change == Change::Shape);
-            let command = format!("kvsim --ephemeral {}", settings::flags(shape));
             let why = format!("{path} comes from an earlier session, whose commands are not known");
-            let remedy = format!("to try it in memory, run `{}` in your shell", command.trim_end());
+            let remedy = remedy_for_old_directory(change, config);
             return Err(cannot_replay(ReplayError::impossible(why, remedy)));
         }
 
         self.check_disk().map_err(cannot_replay)?;
-        if !confirmed {
+        if !confirmed && self.cluster().inspect().has_written() {
             let line = format!("config {} {}", change.new.setting.name, change.new.value);
             return Err(UsageError::BadSetting {
                 command: "config",
@@ -98,12 +111,44 @@ impl Simulation {
     }
 }
 
+/// Says how to get a cluster with `config`, if the data directory cannot be rebuilt.
+fn remedy_for_old_directory(change: &SettingChange, config: &ClusterConfig) -> String {
+    let SettingReport { setting, value, .. } = &change.new;
+    if setting.change == Change::Startup {
+        return format!("exit, and start kvsim again with `--{} {value}`", setting.name);
+    }
+    let defaults = settings::defaults();
+    let shape = settings::difference(&defaults, config)
+        .filter(|(setting, _)| matches!(setting.change, Change::Shape | Change::Startup));
+    let command = format!("kvsim --ephemeral {}", settings::flags(shape));
+    format!("to try it in memory, run `{}` in your shell", command.trim_end())
+}
+
+/// Takes the measures that `config` compares, as if nothing had changed.
+fn measure(cluster: &Cluster) -> Vec<Comparison> {
+    // `failed` also covers the earlier runs of clients, and the keys of one command.
+    let is_compared = |measure: &&Measure| {
+        measure.role == Role::Anomaly
+            || matches!(measure.name, "goodput" | "error_share" | "p99" | "failed")
+    };
+    let reading = Reading::of_whole_run(cluster);
+    let compare = |measure: &'static Measure| {
+        let value = measure.value(&reading);
+        Comparison { measure, before: value, after: value }
+    };
+    MEASURES.iter().filter(is_compared).map(compare).collect()
+}
+
 fn summary(cluster: &Cluster) -> ClusterSummary {
     let ring = cluster.inspect().ring();
+    let workload = cluster.inspect().workload();
+    let sample = workload.whole_run(cluster.now()).map(|run| run.sample);
     ClusterSummary {
         nodes: ring.owners.len(),
         largest_share: ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max),
         keys: cluster.inspect().count(),
+        ended: sample.map_or(0, |sample| sample.successes + sample.failures),
+        waiting: workload.unfinished(),
     }
 }
 
@@ -137,3 +182,6 @@ fn cannot_replay(error: ReplayError) -> CommandError {
 
 /// The maximum number of differing results to list.
 const MAX_DIFFERENCES: usize = 5;
+const UNMEASURED_CLIENTS: &str =
+    "the clients are not compared, because they have had no time after their start and warm-up";
+const UNCOUNTED_LOSSES: &str = "a node is down after a power loss, and the writes that it has lost count only once it restarts";

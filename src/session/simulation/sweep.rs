@@ -16,7 +16,12 @@ use crate::session::sweep::{self, MeasureFn};
 
 impl Simulation {
     /// Runs a sweep whose one varied name is a setting.
-    pub(super) fn sweep(&self, sweep: Sweep, progress: &mut dyn Progress) -> CommandResult {
+    pub(super) fn sweep(
+        &self,
+        sweep: Sweep,
+        typed: &str,
+        progress: &mut dyn Progress,
+    ) -> CommandResult {
         let varied = &sweep.varied[0];
         let setting = settings::named(&varied.name);
         let mut past = self.replayable_past().map_err(cannot_sweep)?;
@@ -56,7 +61,8 @@ impl Simulation {
 
         let mut show = |milestone| progress.show(milestone);
         let runs = sweep::run(&sweep, &configs, interrupt, &mut show, experiment)?;
-        Ok(Response::Swept(Box::new(SweepReport { sweep, is_replay: true, runs })))
+        let command = format!("kvsim> {typed}");
+        Ok(Response::Swept(Box::new(SweepReport { sweep, command, is_replay: true, runs })))
     }
 
     /// Returns the configuration with which a replay starts.

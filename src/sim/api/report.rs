@@ -716,6 +716,9 @@ pub struct Availability {
     pub no_quorum: u64,
     /// The keys in `no_quorum` whose replicas are all down, paused or recovering.
     pub no_replica: u64,
+    /// The keys of which only such replicas have a copy. The others may have missed the write.
+    #[serde(skip)]
+    pub no_copy: u64,
     /// The keys for which some coordinators reach a quorum, but a partition blocks others.
     pub partial_quorum: u64,
 }

@@ -76,6 +76,15 @@ impl OpStats {
         (count, sum)
     }
 
+    /// Returns the latency below which this `share` of the recorded ones lie, if there are any.
+    pub(crate) fn quantile(&self, share: f64) -> Option<Duration> {
+        Some(Duration::from_micros(self.latencies.as_ref()?.value_at_quantile(share)))
+    }
+
+    pub(crate) fn mean(&self) -> Option<Duration> {
+        Some(Duration::from_micros(self.latencies.as_ref()?.mean() as u64))
+    }
+
     pub(crate) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
         let mut sum = OpStats::default();
         for part in parts {

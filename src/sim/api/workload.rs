@@ -37,11 +37,11 @@ use kvsim_core::types::{Duration, KeyChange, LimitError, Time, Value, parse_inte
 
 use self::errors::ErrorTally;
 use self::keys::KeyChooser;
-use self::timeline::{Sampler, Timeline};
+use self::timeline::{Ending, Sampler, Timeline};
 use super::Error;
 use super::report::{
-    ClientsOptions, ClientsReport, ClientsSample, Increments, Load, LoadInterval, MAX_RATE,
-    NodeUtilisation, OpReport, Preset, Stall,
+    ClientsOptions, ClientsReport, ClientsSample, Increments, Load, MAX_RATE, NodeUtilisation,
+    OpReport, Preset, Stall,
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
@@ -71,8 +71,9 @@ pub struct Workload {
     increments: OpStats,
     /// In a closed loop, the requests that a client has waited for, with or without a response.
     waits: OpStats,
-    /// The number of write attempts that may or may not have taken effect.
-    indeterminate_attempts: u64,
+    /// The outcomes of all writes. Unlike the other counts, these include the warm-up, as counters
+    /// do.
+    all_writes: Increments,
     /// The number of reads that found no value.
     empty_reads: u64,
     /// The number of requests that could not be sent in time.
@@ -187,11 +188,11 @@ impl Workload {
             writes: OpStats::default(),
             increments: OpStats::default(),
             waits: OpStats::default(),
-            indeterminate_attempts: 0,
+            all_writes: Increments::default(),
             empty_reads: 0,
             unsent: 0,
             errors: ErrorTally::default(),
-            timeline: Timeline::new(options.duration, options.every),
+            timeline: Timeline::new(options.warmup, options.duration, options.every),
         }
     }
 
@@ -204,12 +205,29 @@ impl Workload {
     /// Stops new requests and retries, and ends the last interval at `now`.
     pub fn stop_at(&mut self, now: Duration) {
         self.is_stopped = true;
+        self.end_load_at(now);
+    }
+
+    /// Ends the load as if the run had been planned to last until `now`. Requests keep their
+    /// retries.
+    pub(crate) fn end_load_at(&mut self, now: Duration) {
         self.timeline.shorten(now);
+    }
+
+    /// Returns true if the report includes `request`, which it does unless that began in the
+    /// warm-up.
+    pub(crate) fn is_measured(&self, request: &WorkloadRequest) -> bool {
+        self.timeline.is_measured(request.arrived)
+    }
+
+    /// Returns true if the current interval is the warm-up.
+    pub(crate) fn is_warming_up(&self) -> bool {
+        self.timeline.is_warming_up()
     }
 
     /// Returns true if no request begins at this time or later.
     pub fn is_over(&self, at: Duration) -> bool {
-        self.is_stopped || at >= self.options.duration || self.keys.is_loaded()
+        self.is_stopped || at >= self.timeline.load_end() || self.keys.is_loaded()
     }
 
     /// Draws the time of the next request of an open loop, or the end of the run if that comes
@@ -254,7 +272,7 @@ impl Workload {
     /// Returns the key and the action of a request's next attempt.
     pub fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
         if !request.has_just_read {
-            self.timeline.on_attempt();
+            self.timeline.on_attempt(request.arrived);
         }
         let key = self.key_name(request.key);
         if request.reads_next {
@@ -329,7 +347,7 @@ impl Workload {
         let status = request.status_after(answer);
         request.is_indeterminate = status == OpStatus::Indeterminate;
         if error.is_indeterminate() {
-            self.indeterminate_attempts += 1;
+            self.all_writes.indeterminate += 1;
         }
         request.has_just_read = false;
         request.was_unanswered |= error.is_unanswered();
@@ -342,13 +360,16 @@ impl Workload {
         }
 
         // Count only the last error, so that retries do not inflate the tally.
-        self.errors.add(error);
+        if self.is_measured(&request) {
+            self.errors.add(error);
+        }
         self.end(&request, status, now);
         None
     }
 
     fn on_success(&mut self, request: &WorkloadRequest, report: &OpReport, now: Duration) {
-        if matches!(report, OpReport::Read(read) if read.value.is_none()) {
+        let is_empty_read = matches!(report, OpReport::Read(read) if read.value.is_none());
+        if is_empty_read && self.is_measured(request) {
             self.empty_reads += 1;
         }
         if let Some(earned_tokens) = self.options.retry_budget {
@@ -356,13 +377,16 @@ impl Workload {
         }
         if request.is_write {
             self.keys.on_written(request.key);
+            self.all_writes.acknowledged += 1;
         }
         self.end(request, OpStatus::Ok, now);
     }
 
     /// Fails a request that could not be sent in time.
     pub fn on_unsent(&mut self, request: &WorkloadRequest, now: Duration) {
-        self.unsent += 1;
+        if self.is_measured(request) {
+            self.unsent += 1;
+        }
         self.end(request, OpStatus::Failed, now);
     }
 
@@ -379,7 +403,13 @@ impl Workload {
     }
 
     fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
-        let took = now - request.arrived;
+        let WorkloadRequest { arrived, is_write, .. } = *request;
+        let took = now - arrived;
+        self.timeline.on_end(Ending { arrived, took, status, is_write });
+        if !self.is_measured(request) {
+            return;
+        }
+
         let is_ok = status == OpStatus::Ok;
         if matches!(self.options.load, Load::Clients(_)) && (is_ok || request.was_unanswered) {
             self.waits.ended(status, Some(took));
@@ -391,7 +421,6 @@ impl Workload {
             _ => &mut self.reads,
         };
         stats.ended(status, if is_ok { Some(took) } else { None });
-        self.timeline.on_end(status, took, request.is_write);
     }
 
     /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the
@@ -412,9 +441,19 @@ impl Workload {
         self.timeline.take_sample(Sampler::Display, now)
     }
 
-    /// Like [`Workload::take_sample`], for the measures. Neither call affects the other.
-    pub(crate) fn take_measured_sample(&mut self, now: Duration) -> Option<ClientsSample> {
-        self.timeline.take_sample(Sampler::Measures, now)
+    /// Like [`Workload::take_sample`], for the goals of lessons. Neither call affects the other.
+    pub(crate) fn take_goals_sample(&mut self, now: Duration) -> Option<ClientsSample> {
+        self.timeline.take_sample(Sampler::Goals, now)
+    }
+
+    /// Returns what the report would say of the requests that have ended by `now`.
+    pub(crate) fn sample_so_far(&self, now: Duration) -> Option<ClientsSample> {
+        self.timeline.total_sample(now)
+    }
+
+    /// Returns the number of requests that the report will include, and that have not ended.
+    pub(crate) fn unfinished(&self) -> u64 {
+        self.timeline.unfinished()
     }
 
     /// Returns the report of a run that `took` this long, without the parts that only its driver
@@ -425,22 +464,8 @@ impl Workload {
         let (requests, waited) = self.waits.slower_than(threshold);
         let stall = if requests > 0 { Some(Stall { requests, threshold, waited }) } else { None };
 
-        // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends
-        // with its arrivals.
-        let (total, late_successes) = if matches!(self.options.load, Load::Clients(_)) {
-            (LoadInterval { to: took, ..self.timeline.total() }, 0)
-        } else {
-            (self.timeline.total(), self.timeline.late_successes())
-        };
-
-        let writes = self.writes.report(self.write_kind());
-        let increments = self.options.has_counters().then_some(Increments {
-            acknowledged: writes.ok,
-            indeterminate: self.indeterminate_attempts,
-            rise: None,
-        });
-
-        let mut operations = vec![writes];
+        let (total, late_successes) = self.timeline.total();
+        let mut operations = vec![self.writes.report(self.write_kind())];
         if self.options.has_probes {
             operations.push(self.increments.report(OperationKind::Increment));
         }
@@ -452,7 +477,7 @@ impl Workload {
             operations,
             stall,
             stale: None,
-            increments,
+            increments: self.options.has_counters().then_some(self.all_writes),
             write_backs: None,
             drops: None,
             existing_keys: None,
@@ -462,6 +487,7 @@ impl Workload {
             unsent: self.unsent,
             stopped_by: None,
             frequent_error: self.errors.most_frequent(),
+            sample: self.timeline.total_sample(total.to),
             total,
             late_successes,
             intervals: if self.options.every.is_some() {

@@ -49,6 +49,10 @@ pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<
         if !replicas.iter().any(is_readable) {
             counts.no_replica += 1;
         }
+        let has_copy = |node| is_readable(node) && world.hosts.version_at(*node, key).is_some();
+        if !replicas.iter().any(has_copy) {
+            counts.no_copy += 1;
+        }
     }
     Some(counts)
 }

@@ -16,7 +16,7 @@ use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 use kvsim_core::storage::wal::{WalFollower, WalProgress};
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Duration, Key, NodeId};
+use kvsim_core::types::{Key, NodeId};
 
 use super::admin::validate::{joiner, removal};
 use super::change::ChangeLog;
@@ -31,11 +31,11 @@ use crate::api::zone_layout::zone_sizes;
 use crate::api::{
     Availability, CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault,
     InFlightReport, KeyCount, LeaderReport, LeaderView, LogReport, MemberState, MemberViewReport,
-    MembersReport, MetricsReport, NodeReport, Obstacles, RingPlan, RingReport, StatsReport,
-    StatusReport, StoredKeys, TracedMessage, VoterReport, WriteReport,
+    MembersReport, MetricsReport, NodeReport, Obstacles, OperationKind, OperationMetrics,
+    Reactions, RingPlan, RingReport, StatsReport, StatusReport, StoredKeys, TracedMessage,
+    VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
-use crate::record::detection::Detection;
 use crate::record::explain::event_report;
 use crate::record::recorder::Recorder;
 use crate::record::recorder::logs::{describe, describe_loss};
@@ -159,13 +159,33 @@ impl<'a> Inspector<'a> {
         counts.unwrap_or(Availability { keys: listed.len() as u64, ..Availability::default() })
     }
 
-    /// Returns the time from the last crash until no running node believed the crashed nodes up.
-    /// Returns `None` if that has not happened.
-    pub fn detection_time(&self) -> Option<Duration> {
-        match self.observers.detection {
-            Detection::Took(time) => Some(time),
-            Detection::None | Detection::Pending { .. } => None,
+    /// Returns how the cluster has reacted to its last faults and commands.
+    pub fn reactions(&self) -> Reactions {
+        let Observers { detection, leadership, .. } = self.observers;
+        Reactions {
+            suspicion: detection.suspected_after,
+            detection: detection.known_after,
+            false_deaths: detection.false_deaths,
+            failover: leadership.failover_took,
+            ring_change: leadership.change_took,
         }
+    }
+
+    /// Returns the outcomes of the puts that have preloaded the keys of simulated clients.
+    pub fn preload(&self) -> OperationMetrics {
+        self.observers.metrics.preload.report(OperationKind::Put)
+    }
+
+    /// Returns true if a write was sent since the cluster was opened, whatever became of it.
+    pub fn has_written(&self) -> bool {
+        self.observers.metrics.has_written
+    }
+
+    /// Returns true if a node is down after a power loss or a disk fault. The writes that it has
+    /// lost are counted only when it restarts.
+    pub fn has_uncounted_losses(&self) -> bool {
+        let mut crashed = self.observers.checkers.acks.crash_snapshots.keys();
+        crashed.any(|node| self.world.hosts.get(*node).is_some())
     }
 
     /// Returns everything that can keep a request or a ring change from succeeding.

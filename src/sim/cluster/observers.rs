@@ -13,6 +13,7 @@ use crate::api::workload::FaultLog;
 use crate::check::Checkers;
 use crate::record::activity::ActivityLog;
 use crate::record::detection::Detection;
+use crate::record::leadership::Leadership;
 use crate::record::metrics::Metrics;
 use crate::record::recorder::Recorder;
 use crate::record::storage::StorageTracer;
@@ -27,6 +28,7 @@ pub(super) struct Observers {
     pub trace: Trace,
     pub metrics: Metrics,
     pub detection: Detection,
+    pub leadership: Leadership,
     /// Present in a session, whose commands wait for their [effects](super::effects).
     pub effects: Option<Effects>,
     /// Present while the session is recorded for the page.
@@ -56,6 +58,7 @@ impl Sink for Observers {
         self.checkers.observe(world, observation, &has_held);
         self.metrics.observe(world, observation);
         self.detection.observe(world, observation);
+        self.leadership.observe(world, observation);
 
         // The optional observers. The first two need only a few kinds of observations.
         if let Observation::Receiving { .. } | Observation::Received(_) | Observation::Stepped =

@@ -217,8 +217,8 @@ impl Clients<'_> {
         self.workload.take_sample(self.world.now)
     }
 
-    /// Marks the start of an `advance`, for the [measurement](WorkloadState::measurement). This
-    /// does not affect the run.
+    /// Marks the start of an `advance`, for [`WorkloadState::last_advance`]. This does not affect
+    /// the run.
     pub fn begin_advance(&mut self) {
         self.workload.begin_advance(self.world.now);
     }

@@ -169,17 +169,19 @@ impl Cluster {
         were_running
     }
 
-    /// Runs events until the simulated clients have ended, unless they are endless. Calls
+    /// Runs events until the simulated clients have ended. Endless ones begin no further request,
+    /// but unlike stopped ones they finish their retries, without which more would fail. Calls
     /// `progress` with the virtual time after each event. An interrupt ends the wait.
     #[doc(hidden)]
     pub fn finish_clients(&mut self, mut progress: impl FnMut(Time)) {
+        self.workload.end_endless_load(&mut self.world);
         // `ycsb-load` ends at a time that is not known in advance.
         if let Some(end) = self.workload.end()
             && end < Time::NEVER
         {
             self.world.expect_time(end);
         }
-        while self.workload.end().is_some() && !self.is_interrupted() {
+        while self.workload.is_running() && !self.is_interrupted() {
             self.step_until_stop();
             progress(self.world.now);
         }

@@ -66,8 +66,10 @@ pub struct WorkloadState {
     last_sample: Option<ClientsSample>,
     /// The number of runs so far.
     runs: u64,
-    /// The measured part of the last run.
-    measurement: Option<Measurement>,
+    /// The whole of the last run, once it has ended.
+    last_run: Option<Measurement>,
+    /// The last `advance` of the last run.
+    last_advance: Option<Measurement>,
     /// The increments of the last run, once it has ended.
     increments: Option<Increments>,
     /// The reads that no simulated client has sent.
@@ -143,7 +145,8 @@ impl WorkloadState {
         workload.add_read_only_keys(keys.others.len() as u64);
 
         self.runs += 1;
-        self.measurement = None;
+        self.last_run = None;
+        self.last_advance = None;
         self.increments = None;
         let clients = self.running.insert(SimulatedClients {
             workload,
@@ -181,7 +184,19 @@ impl WorkloadState {
         observers.observe(world, Observation::Clients { until });
     }
 
-    /// Lets the simulated clients begin no further request.
+    /// Lets endless clients begin no further request. Those that have begun keep their retries, as
+    /// at the end of a run with a duration.
+    pub(super) fn end_endless_load(&mut self, world: &mut World) {
+        let Some(clients) = &mut self.running else { return };
+        if !clients.workload.options.is_endless() {
+            return;
+        }
+        clients.workload.end_load_at(world.now.since(clients.workload.started));
+        clients.schedule_interval_end(world);
+        world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(None)));
+    }
+
+    /// Lets the simulated clients begin no further request, and no further retry.
     pub(super) fn end_arrivals(&mut self, world: &mut World) {
         let Some(clients) = &mut self.running else { return };
         clients.workload.stop_at(world.now.since(clients.workload.started));
@@ -191,16 +206,35 @@ impl WorkloadState {
         world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
     }
 
-    /// Returns what the clients of the last run saw during the last `advance` in which they ran.
-    /// Without such an `advance`, returns the whole run once it has ended.
-    pub fn measurement(&self) -> Option<Measurement> {
-        self.measurement
+    /// Returns the last run as its report describes it. While it lasts, that is only the requests
+    /// that have ended by `now`.
+    pub fn whole_run(&self, now: Time) -> Option<Measurement> {
+        match &self.running {
+            Some(clients) => clients.measurement(now),
+            None => self.last_run,
+        }
     }
 
-    /// Returns the reads of the [measurement](WorkloadState::measurement). If no clients have ever
-    /// run, returns all reads of the session.
-    pub fn reads(&self) -> Option<ReadCounts> {
-        if self.runs == 0 { Some(self.other_reads) } else { Some(self.measurement?.reads) }
+    /// Returns true if there is a run of which no time was measured, as during its warm-up.
+    pub fn is_unmeasured(&self, now: Time) -> bool {
+        self.runs > 0 && self.whole_run(now).is_none()
+    }
+
+    /// Returns the last `advance` in which the clients of the last run ran. Without such an
+    /// `advance`, returns the whole run once it has ended.
+    pub fn last_advance(&self) -> Option<Measurement> {
+        self.last_advance.or(self.last_run)
+    }
+
+    /// Returns the number of requests that the [whole run](WorkloadState::whole_run) still lacks,
+    /// because they have not ended.
+    pub fn unfinished(&self) -> u64 {
+        self.running.as_ref().map_or(0, |clients| clients.workload.unfinished())
+    }
+
+    /// Returns all reads of the session, unless clients have run.
+    pub fn own_reads(&self) -> Option<ReadCounts> {
+        if self.runs == 0 { Some(self.other_reads) } else { None }
     }
 
     /// Returns the increments of the last run, if it had counters and has ended.
@@ -211,13 +245,13 @@ impl WorkloadState {
     pub(super) fn begin_advance(&mut self, now: Time) {
         let Some(clients) = &mut self.running else { return };
         // Drop what the clients saw before.
-        clients.workload.take_measured_sample(now.since(clients.workload.started));
+        clients.workload.take_goals_sample(now.since(clients.workload.started));
         clients.advance = Some((now, ReadCounts::default()));
     }
 
     pub(super) fn end_advance(&mut self, now: Time) {
         let Some(clients) = &mut self.running else { return };
-        self.measurement = clients.end_advance(now).or(self.measurement);
+        self.last_advance = clients.end_advance(now).or(self.last_advance);
     }
 
     /// Ends an interval of the clients' report.
@@ -332,8 +366,10 @@ impl WorkloadState {
 
     fn count_read(&mut self, id: OperationId, read: &ReadReport) {
         match &mut self.running {
-            Some(clients) if clients.waiting.contains_key(&id) => {
-                clients.reads.add(read);
+            Some(clients) if let Some(attempt) = clients.waiting.get(&id) => {
+                if clients.workload.is_measured(&attempt.request) {
+                    clients.reads.add(read);
+                }
                 if let Some((_, reads)) = &mut clients.advance {
                     reads.add(read);
                 }
@@ -357,7 +393,7 @@ impl WorkloadState {
 
         let took = world.now.since(clients.workload.started);
         self.last_sample = clients.workload.take_sample(took);
-        self.measurement = clients.end_advance(world.now).or(self.measurement);
+        self.last_advance = clients.end_advance(world.now).or(self.last_advance);
 
         let mut report = clients.workload.report(took);
         report.stale = Some(clients.reads.stale);
@@ -386,12 +422,9 @@ impl WorkloadState {
             report.faults = faults.until(last.to);
         }
 
-        if self.measurement.is_none()
-            && let Some(sample) = report.as_sample()
-        {
-            let began = clients.workload.started;
-            self.measurement = Some(Measurement { began, sample, reads: clients.reads });
-        }
+        let began = clients.workload.started + report.total.from;
+        self.last_run =
+            report.sample.map(|sample| Measurement { began, sample, reads: clients.reads });
         self.increments = report.increments;
         self.ended = Some(report);
     }
@@ -405,6 +438,7 @@ struct SimulatedClients {
     other_keys: Vec<Vec<u8>>,
     /// The number of keys that were written before the run, so that reads find values.
     preloaded: u64,
+    /// The reads of the requests that began after the warm-up.
     reads: ReadCounts,
     /// The start of the `advance` in progress, and the reads since then.
     advance: Option<(Time, ReadCounts)>,
@@ -419,10 +453,10 @@ struct SimulatedClients {
     queues_at_start: QueueCounts,
     /// The report divides the run into intervals. This event ends the present one.
     interval_timer: Option<EventId>,
-    /// The work of the nodes at the start of the run, and at the start of that interval.
+    /// The work of the nodes after the warm-up, and at the start of that interval.
     work_at_start: WorkDone,
     work_at_interval: WorkDone,
-    /// The busiest node from the start to the end of the last interval.
+    /// The busiest node from the warm-up to the end of the last interval.
     busiest: Option<NodeUtilisation>,
 }
 
@@ -472,10 +506,17 @@ impl WorkDone {
 }
 
 impl SimulatedClients {
+    /// Returns the run so far, without its warm-up.
+    fn measurement(&self, now: Time) -> Option<Measurement> {
+        let Workload { options, started, .. } = self.workload;
+        let sample = self.workload.sample_so_far(now.since(started))?;
+        Some(Measurement { began: started + options.warmup, sample, reads: self.reads })
+    }
+
     /// Returns what the clients saw during the `advance` in progress, if they ran in it.
     fn end_advance(&mut self, now: Time) -> Option<Measurement> {
         let (began, reads) = self.advance.take()?;
-        let sample = self.workload.take_measured_sample(now.since(self.workload.started))?;
+        let sample = self.workload.take_goals_sample(now.since(self.workload.started))?;
         Some(Measurement { began, sample, reads })
     }
 
@@ -509,8 +550,15 @@ impl SimulatedClients {
     fn end_interval(&mut self, world: &World) {
         let at_start = std::mem::replace(&mut self.work_at_interval, WorkDone::capture(world));
         let busiest = at_start.busiest_since(world);
+        let was_warmup = self.workload.is_warming_up();
         self.workload.end_interval(world.now.since(self.workload.started), busiest);
-        self.busiest = self.work_at_start.busiest_since(world);
+        if was_warmup {
+            self.work_at_start = WorkDone::capture(world);
+            self.queues_at_start = world.queue_counts();
+            self.write_backs = 0;
+        } else {
+            self.busiest = self.work_at_start.busiest_since(world);
+        }
     }
 
     /// Takes the answer to an attempt that `began` at the coordinator, and schedules what follows.

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::{Body, Envelope};
 use kvsim_core::protocol::hints::HintCounts;
-use kvsim_core::protocol::message::Reply;
+use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
-use kvsim_core::types::{Duration, NodeId};
+use kvsim_core::types::{Duration, Key, NodeId, Version};
 
 use crate::api::stats::{OpStats, OpStatus};
 use crate::api::{MetricsReport, NodeMetrics, OperationKind, OperationMetrics, RepairCounts};
@@ -29,11 +29,17 @@ pub(crate) struct Metrics {
     pub(crate) is_count_only: bool,
     /// Replicas that read repair updated, before or after the answer.
     pub(crate) read_repairs: u64,
+    /// The key and the version of the read repair that a replica is handling.
+    arriving_repair: Option<(Key, Version)>,
     /// Answers that were dropped because they were meant for an earlier process of a node.
     late_answers: u64,
     /// The hint counts of processes that have ended.
     pub(crate) hints_of_gone: HintCounts,
     repairs: RepairCounts,
+    /// The puts with which simulated clients have written their keys before they started.
+    pub(crate) preload: OpStats,
+    /// True once a client has sent a write, whatever became of it.
+    pub(crate) has_written: bool,
 }
 
 impl Sink for Metrics {
@@ -43,7 +49,13 @@ impl Sink for Metrics {
             Observation::Refused(op) => {
                 self.ended(None, OperationKind::from_op(op), OpStatus::Failed, Duration::ZERO)
             }
-            Observation::Answered { client, answer, .. } => {
+            Observation::Requested { client, .. } => {
+                self.has_written |= client.request.op.is_write()
+            }
+            Observation::Answered { id, client, answer } => {
+                if world.clients.preload.contains(&id.0) {
+                    self.preload.ended(OpStatus::from_result(answer), None);
+                }
                 let kind = OperationKind::from_op(&client.request.op);
                 self.ended(
                     Some(client.coordinator),
@@ -53,8 +65,9 @@ impl Sink for Metrics {
                 );
             }
             Observation::Receiving { envelope, is_trusted: true, .. } => {
-                self.count_answer(world, envelope)
+                self.on_receiving(world, envelope)
             }
+            Observation::Received(node) => self.on_received(world, node),
             // The metrics cover the whole session, so the hint counts must outlive the process.
             Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
             Observation::ChangeEnded {
@@ -66,20 +79,31 @@ impl Sink for Metrics {
 }
 
 impl Metrics {
-    /// Counts a replica's answer if it is late, or if it confirms a read repair.
-    fn count_answer(&mut self, world: &World, envelope: &Envelope) {
-        let Body::Answer(reply) = &envelope.body else { return };
-        let Some(process) = world.hosts.process(envelope.to) else { return };
-        if process.is_late(envelope.request_id) {
-            self.late_answers += 1;
-        } else if let Ok(Reply::Stored { .. }) = reply
-            && let Some(task) = process.node.task_of(&envelope.request_id)
-        {
-            // A task that writes nothing is a read, which sends a put only to repair a replica. If
-            // the replica has confirmed before, this answer is a duplicate.
-            if task.write().is_none() && !task.has_confirmed(envelope.from) {
-                self.read_repairs += 1;
+    /// Counts an answer that is late, and notes a read repair for a replica that needs it. A quorum
+    /// read also writes back to the replicas that have the version.
+    fn on_receiving(&mut self, world: &World, envelope: &Envelope) {
+        match &envelope.body {
+            Body::Answer(_) => {
+                let process = world.hosts.process(envelope.to);
+                if process.is_some_and(|process| process.is_late(envelope.request_id)) {
+                    self.late_answers += 1;
+                }
             }
+            Body::Request(Request::Put { key, entry, origin: Origin::ReadRepair, .. })
+                if world.hosts.version_at(envelope.to, key) < Some(entry.version) =>
+            {
+                self.arriving_repair = Some((key.clone(), entry.version));
+            }
+            _ => {}
+        }
+    }
+
+    /// Counts the read repair that `node` has just handled, unless it has refused it.
+    fn on_received(&mut self, world: &World, node: NodeId) {
+        if let Some((key, version)) = self.arriving_repair.take()
+            && world.hosts.version_at(node, &key) == Some(version)
+        {
+            self.read_repairs += 1;
         }
     }
 

@@ -741,7 +741,7 @@ const SWEEP: [&str; 7] = ["sweep", "-c", "fill 20", "--vary", "nodes", "1", "4"]
 #[test]
 fn sweep_is_saved_as_picture_or_page() {
     let (svg, output) = saved("a.svg", &SWEEP);
-    assert!(svg.contains("Mean and range over 5 seeds, by nodes."), "{svg}");
+    assert!(svg.contains("5 seeds and 95% confidence interval, by nodes."), "{svg}");
     assert!(output.contains("Saved a.svg"), "{output}");
     assert!(saved("a.html", &SWEEP).0.contains(r#""command":"kvsim sweep"#));
 }

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
+use kvsim::command::measures::MEASURES;
 use serde_json::Value;
 
 use crate::cli::{json, kvsim, objects, text};
@@ -47,13 +48,13 @@ fn run_with_the_seed_repeats_each_run() {
         let [rate, write, seed] = ["rate", "write", "seed"].map(|name| run[name].to_string());
         let (replies, _) =
             json(&LOAD.replace("{rate}", &rate), &["--write", &write, "--seed", &seed]);
-        assert_eq!(replies[1]["clients"]["p99_us"], run["p99_virtual_us"]);
+        assert_eq!(replies[2]["total"]["p99_us"], run["p99_virtual_us"]);
     }
 }
 
 #[test]
 fn session_and_script_give_the_same_runs() {
-    let script = "fill 50; clients --mix 100/0; kill @leader; advance 1s";
+    let script = "fill 50; clients --mix 100/0 --for 3s; kill @leader; advance 1s";
     let (replies, _) = json(&format!("{script}; sweep cache-entries 0 10 --seeds 2"), &[]);
     let replayed = replies.iter().find(|reply| reply["command"] == "sweep").unwrap();
     assert_eq!(replayed["runs"], Value::from(runs("--vary cache-entries 0 10 --seeds 2", script)));
@@ -88,6 +89,13 @@ fn session_sweep_starts_from_its_directory() {
     let runs = &objects(&output.stdout)[2]["runs"];
     assert_eq!([&runs[0]["hit_rate_percent"], &runs[1]["hit_rate_percent"]], [0, 50]);
     assert!(text(&output.stderr).contains("comes from an earlier session"), "{output:?}");
+
+    let output =
+        session("kill node3; advance 9s; sweep phi 4 8 --measure suspicion_time --seeds 1");
+    let runs = &objects(&output.stdout)[2]["runs"];
+    let [sooner, later] =
+        [0, 1].map(|run| runs[run]["suspicion_time_virtual_us"].as_u64().unwrap());
+    assert!(sooner < later, "{runs}");
 }
 
 #[test]
@@ -103,9 +111,132 @@ fn csv_has_a_row_for_each_run() {
     let flags =
         "--vary latency const:1 pareto:1,2 --seeds 1 --measure p50,no_quorum_share --format csv";
     let output = sweep(flags, "fill 4; kill node1; kill node2");
-    let expected = "latency,seed,p50_virtual_us,no_quorum_share_percent,error_share_percent\n\
-                    const:1,1,,100,\n\"pareto:1,2\",1,,100,\n";
+    let measures = ["p50_virtual_us", "no_quorum_share_percent", "error_share_percent"];
+    let ends = measures.map(|name| format!("{name}_ci_low,{name}_ci_high")).join(",");
+    let expected = format!(
+        "latency,seed,{},{ends}\nconst:1,1,,100,,,,,,,\n\"pareto:1,2\",1,,100,,,,,,,\n",
+        measures.join(",")
+    );
     assert_eq!(text(&output.stdout), expected);
+}
+
+#[test]
+fn records_have_all_measures_after_the_first_ten() {
+    let output = text(&sweep("--vary n 1 2 --format csv", "fill {n}").stdout);
+    let first = "n,seed,goodput_per_second,error_share_percent,p50_virtual_us,p99_virtual_us,\
+                 hit_rate_percent,stale_share_percent,lost_updates,no_quorum_share_percent,fullest,\
+                 detection_time_virtual_us,";
+    assert!(output.starts_with(first), "{output}");
+    let run = &runs("--vary n 1 2", "fill {n}")[0];
+    assert!(MEASURES.iter().all(|measure| run.get(measure.field()).is_some()), "{run}");
+}
+
+#[test]
+fn records_have_the_interval_of_their_row() {
+    let runs = runs("--vary rate 100 300 --seeds 2 --measure goodput", LOAD);
+    for pair in runs.chunks(2) {
+        let [a, b] = [0, 1].map(|run| pair[run]["goodput_per_second"].as_f64().unwrap());
+        // Student's t for two values, from a table.
+        let expected = a.midpoint(b) + 12.706 * (a - b).abs() / 2.0;
+        for run in pair {
+            let high = run["goodput_per_second_ci_high"].as_f64().unwrap();
+            assert!(a != b && (high - expected).abs() < 0.1, "{run}");
+        }
+    }
+}
+
+#[test]
+fn varied_name_is_not_lost_to_a_measure() {
+    let run = &runs("--vary writes 3 --vary nodes 4 --seeds 1", "fill {writes}0; addnode x")[0];
+    let names = ["writes", "writes_measured", "nodes", "nodes_measured"];
+    assert_eq!(names.map(|name| &run[name]), [3, 30, 4, 5]);
+}
+
+#[test]
+fn values_may_be_negative_or_have_commas() {
+    let values = |flags: &str, script, name: &str| -> Vec<String> {
+        let runs = runs(&format!("{flags} --seeds 1 --measure writes"), script);
+        runs.iter().map(|run| run[name].to_string()).collect()
+    };
+    let skew = "skew node1 {by}";
+    assert_eq!(values("--vary by -1s +1s -.5", "put a x{by}", "by")[2], r#""-.5""#);
+    assert_eq!(values("--vary by -1s +1s -2s", skew, "by"), [r#""-1s""#, r#""+1s""#, r#""-2s""#]);
+    assert_eq!(values("--vary n 1,000 2", "fill {n}", "writes"), ["1000", "2"]);
+    assert_eq!(values("--vary zones 1,1,1", "fill 1", "zones"), [r#""1,1,1""#]);
+    assert_eq!(values("--vary nodes 3 6", "config zones 3; fill 1", "nodes"), ["3", "6"]);
+}
+
+#[test]
+fn placeholder_does_not_change_phi_hints_or_repair() {
+    let script = "kill node3; wait failover; fill {hints}; restart node3; advance {repair}";
+    let flags = "--vary hints 7 --vary repair 500ms --seeds 1 --measure hints_delivered";
+    assert_eq!(runs(flags, script)[0]["hints_delivered"], 7);
+    assert!(text(&sweep(flags, script).stdout).contains("`--vary hints` only fills `{hints}`"));
+}
+
+#[test]
+fn default_table_has_what_differs() {
+    let table = |flags, script| {
+        let output = text(&sweep(flags, script).stdout);
+        output.split('┤').next().unwrap().to_owned()
+    };
+    let power_loss = "fill 100; kill node1 --power-loss; restart node1";
+    let losses = table("--nodes 1 --vary sync interval always", power_loss);
+    assert!(losses.contains("lost_writes") && !losses.contains("conflicts"), "{losses}");
+
+    // The name of the key changes only the luck of the clients.
+    let script = "put {key} 1; clients --keys 9 --mix 0/100; advance 1s";
+    let noise = text(&sweep("--vary key a b", script).stdout);
+    assert!(noise.contains("No outcome of `help measures` differs by more than"), "{noise}");
+
+    let levels = table("--vary write 1 3", "clients --keys 9 --mix 0/100; advance 1s");
+    assert!(levels.contains("p999") && !levels.contains("write_p50"), "{levels}");
+    assert!(!levels.contains("goodput"), "{levels}");
+}
+
+#[test]
+fn remarks_say_what_the_runs_cannot_show() {
+    let has = |flags: &str, script, remark| {
+        text(&sweep(&format!("--seeds 1 {flags}"), script).stdout).contains(remark)
+    };
+    assert!(!has("--vary nodes 2 3", "fill 1", "share one ring"));
+    assert!(has("--vary nodes 3 4", "fill 1", "share one ring"));
+    assert!(has("--vary read 1", "addnode x; fill 1; removenode x", "share one ring"));
+    assert!(has("--vary read 1", "clients --warmup 2s; advance 1s", "clients need time"));
+    let flags = "--vary t 1s 9s --measure detection_time";
+    assert!(has(flags, "kill node1; advance {t}", "`detection_time` leaves out 1 run"));
+    assert!(has("--vary read 1", "fill 1; kill node1 --power-loss", "is still down"));
+    assert!(!has(
+        "--vary read 1",
+        "fill 1; kill node1 --power-loss; restart node1",
+        "is still down"
+    ));
+}
+
+/// Returns the picture that a sweep saves.
+fn picture(flags: &str, script: &str) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    sweep_in(folder.path(), &format!("--seeds 1 --save plot.svg {flags}"), script);
+    fs::read_to_string(folder.path().join("plot.svg")).unwrap()
+}
+
+#[test]
+fn line_joins_only_numbers() {
+    let svg = picture("--vary hedge 1ms off 10ms 100ms --measure writes", "put a 1");
+    let curves =
+        svg.lines().filter(|line| line.starts_with("<polyline") && line.contains("\"2.0\""));
+    let points: Vec<_> = curves.map(|line| line.matches(',').count()).collect();
+    assert_eq!(points, [3, 1], "{svg}");
+    assert!(svg.contains(">hedge (logarithmic)<"), "{svg}");
+}
+
+#[test]
+fn saved_plot_has_the_errors_and_its_command() {
+    let flags = "--vary dead 1 2 --measure p99";
+    let svg = picture(flags, "clients --keys 9; advance 1s; kill --random {dead}; advance 1s");
+    assert!(svg.contains(">error_share (%)<"), "{svg}");
+    assert!(svg.contains(&format!(">kvsim sweep --seeds 1 {flags} -c ")), "{svg}");
+    assert!(!picture("--vary read 1 --measure p99", "clients; advance 1s").contains("error_share"));
 }
 
 #[test]
@@ -143,6 +274,10 @@ fn bad_input_stops_before_the_first_run() {
         ("--vary consistency one", "config write 1", "sets `consistency` itself"),
         ("--vary read 1", "clients --consistency all", "sets `read` itself"),
         ("--vary latency exp:1", "latency 5ms", "sets `latency` itself"),
+        ("--vary nodes 9 5", "config zones 3,3,3", "with nodes 5, line 2"),
+        ("--vary queue 5 --capacity 9", "config capacity off", "sets `queue` itself"),
+        ("--vary rate 50,100", "clients --rate {rate}", "write `50 100` for several"),
+        ("--vary phi 2", "", "from 3 to 12"),
         ("--vary nodes 3", "config seed 4", "sets `seed` itself"),
         ("--vary nodes 3", "dump keys.tsv", "a sweep"),
         ("--vary nodes 3", "save run.html", "a sweep"),

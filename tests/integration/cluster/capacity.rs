@@ -90,7 +90,7 @@ fn fixed_service_is_an_md1_queue() {
     for (rate, mean) in [(500, 2.5), (800, 4.0)] {
         let report = run(&mut busy(1, fixed()), reads(rate, seconds(100)));
         assert_near(ms(report.operations[1].mean), mean, 5.0);
-        assert_near(report.total.goodput(), rate as f64, 2.0);
+        assert_near(report.goodput(), rate as f64, 2.0);
         assert_near(report.total.busiest.unwrap().utilisation, rate as f64 / 1_000.0, 2.0);
     }
 }
@@ -107,7 +107,7 @@ fn exponential_service_is_an_mm1_queue() {
 #[test]
 fn high_capacity_is_not_rounded() {
     let report = run(&mut busy(1, Capacity::new(30_000)), puts_at_all(200, Duration::SECOND));
-    assert_near(report.total.goodput(), 30_000.0, 0.3);
+    assert_near(report.goodput(), 30_000.0, 0.3);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn bytes_of_requests_and_replies_take_time() {
         value_size: 100_000,
         ..puts_at_all(10, Duration::from_millis(500))
     };
-    assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
+    assert_near(run(&mut cluster, puts).goodput(), 500.0, 6.0);
 
     let get = cluster.get("kvsim:client:1", &at(Level::One)).unwrap();
     assert_near(ms(get.took.into()), 2.0, 1.0);
@@ -186,7 +186,7 @@ fn budget_keeps_hedging_from_collapsing() {
 #[test]
 fn busy_node_gets_few_resends() {
     let mut cluster = busy(1, fixed());
-    assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).total.goodput(), 1_000.0, 1.0);
+    assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).goodput(), 1_000.0, 1.0);
     let queues = cluster.inspect().metrics().queues.unwrap();
     let copies = queues.copies as f64 / queues.served as f64;
     assert!(copies < 0.15, "{copies}");

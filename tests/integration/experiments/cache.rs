@@ -29,7 +29,7 @@ fn hit_rate_on_loaded_data_is_the_cached_share() {
     let cities = cities();
     let lines: String = cities.iter().map(|(key, value)| format!("{key}\t{value}\n")).collect();
     fs::write(folder.path().join("cities.tsv"), lines).unwrap();
-    let script = "load cities.tsv; clients --rate 5000 --mix 100/0; advance 1500ms; advance 1s";
+    let script = "load cities.tsv; clients --rate 5000 --mix 100/0 --warmup 1500ms --for 2500ms";
     fs::write(folder.path().join("reads.kvsim"), script).unwrap();
 
     let arguments = ["reads.kvsim", "--vary", "cache-entries", "200", "1000", "--seeds", "2"];
@@ -76,7 +76,7 @@ fn reads_are_slower_without_a_cache() {
 
 /// Returns commands that measure a load after it has warmed the caches.
 fn warm_load(flags: &str) -> String {
-    format!("fill {KEYS}; clients --rate 3000 {flags}; advance 1s; advance 1s")
+    format!("fill {KEYS}; clients --rate 3000 {flags} --warmup 1s --for 2s")
 }
 
 /// Returns the hit rate of an LRU cache by the approximation of Che, Tung and Wang, "Hierarchical

@@ -1,5 +1,7 @@
 //! Dead nodes, lost messages, partitions and wrong clocks.
 
+use std::f64::consts::LN_10;
+
 use super::{SEEDS, Session, assert_near, list, mean, number, sweep};
 
 #[test]
@@ -166,4 +168,39 @@ fn skewed_write_loses_or_says_why_not() {
             assert_eq!(session.last("check")["lost_writes"], u64::from(is_lost));
         }
     }
+}
+
+/// Phi counts in steps of ln 10 heartbeats of 100 ms.
+#[test]
+fn lower_phi_suspects_sooner_and_errs_more_often() {
+    let runs =
+        sweep("--vary phi 3 6 12 --measure suspicion_time", "advance 5s; kill node3; advance 5s");
+    for phi in [3, 6, 12] {
+        let found = mean(&runs, ("phi", phi), "suspicion_time_virtual_us");
+        assert_near(found, f64::from(phi) * LN_10 * 100_000.0, 15.0);
+    }
+
+    let runs = sweep("--vary phi 3 6 12 --measure false_deaths", "drop 90%; advance 2m");
+    let [low, middle, high] = [3, 6, 12].map(|phi| mean(&runs, ("phi", phi), "false_deaths"));
+    assert!(low > middle && middle >= high, "{low}, {middle}, {high}");
+}
+
+#[test]
+fn write_that_timed_out_hides_no_conflict() {
+    let conflicts = |before: &str, between: &str| {
+        let script = format!(
+            "{before}; {between}; put seat bob --via node3 --consistency one; heal; metrics"
+        );
+        Session::run_with_errors(1, "--hints off", &script).last("metrics")["conflict_count"]
+            .clone()
+    };
+    let times_out = "put seat eve --via node3";
+    let unseen = "partition node3; put seat ann --via node1";
+    assert_eq!(conflicts(unseen, "clock"), 1);
+    assert_eq!(conflicts(unseen, times_out), 1);
+
+    // node3 gets the first write, but its confirmation is lost, or it never gave one.
+    let unconfirmed = "partition node3 -> node1; put seat ann --via node1; partition node3";
+    assert_eq!(conflicts(unconfirmed, times_out), 0);
+    assert_eq!(conflicts(&format!("{unseen}; heal; repair; partition node3"), times_out), 0);
 }

@@ -2,7 +2,7 @@
 
 use kvsim_core::types::rng::Rng;
 
-use super::{GOODPUT, SEEDS, Session, assert_near, list, number, sweep};
+use super::{GOODPUT, SEEDS, Session, assert_near, list, mean, number, sweep};
 
 #[test]
 fn latency_rises_with_the_consistency_level() {
@@ -38,19 +38,53 @@ fn overlapping_quorums_prevent_stale_reads() {
     }
 }
 
-/// Writes at a majority are left out, because their command waits for all replicas.
 #[test]
 fn stale_reads_follow_the_wars_model() {
     // The numbers in the guide. The paper's reads ask all replicas, and kvsim's only R of them.
     assert_near(wars_stale_share(3, 1, 1, 3), 0.25, 3.0);
     assert_near(wars_stale_share(3, 1, 1, 1), 5.0 / 27.0, 3.0);
+    assert_near(wars_stale_share(3, 1, 2, 1), 0.065, 5.0);
 
-    for (replicas, read, write) in [(3, 1, 1), (3, 2, 1), (5, 1, 1), (5, 1, 2)] {
+    for (replicas, read, write) in [(3, 1, 1), (3, 2, 1), (3, 1, 2), (5, 1, 1), (5, 1, 2)] {
         let shares = SEEDS.map(|seed| stale_share(seed, replicas, read, write));
         let found = shares.iter().sum::<f64>() / shares.len() as f64;
         let expected = wars_stale_share(replicas, read, write, read);
         // This is about three standard deviations.
         assert!((found - expected).abs() < 0.03, "{found} are stale, not {expected}");
+    }
+}
+
+#[test]
+fn write_returns_at_its_acknowledgement_unless_quorums_overlap() {
+    for command in ["put a 1", "del a"] {
+        for (read, write, waits) in [(2, 2, true), (1, 3, true), (1, 2, false), (3, 1, false)] {
+            let flags = format!("--read {read} --write {write} --latency uniform:1,9");
+            let left = (1..=8).map(|seed| {
+                let session =
+                    Session::run(seed, &flags, &format!("{command}; events 99 --kind deliver"));
+                let delivered = list(&session.last("events")["events"]).len();
+                let session = Session::run(
+                    seed,
+                    &flags,
+                    &format!("{command}; advance 50ms; events 99 --kind deliver"),
+                );
+                list(&session.last("events")["events"]).len() - delivered
+            });
+            assert_eq!(left.sum::<usize>() == 0, waits, "{command}, {flags}");
+        }
+    }
+}
+
+/// Each read finds a given key with a chance of 1 in 300.
+#[test]
+fn read_repair_alone_leaves_exponentially_fewer_keys() {
+    let script = "kill node3; fill 300; restart node3; \
+                  clients --rate {rate} --mix 100/0 --consistency all --for 3s";
+    let runs =
+        sweep("--hints off --repair off --vary rate 50 100 200 --measure read_repairs", script);
+    for rate in [50, 100, 200] {
+        let repaired = 300.0 * (1.0 - (-3.0 * f64::from(rate) / 300.0).exp());
+        assert_near(mean(&runs, ("rate", rate), "read_repairs"), repaired, 8.0);
     }
 }
 

@@ -70,10 +70,11 @@ fn curves_are_drawn() {
 
 /// Returns curves with a point at each name, and error bars of a quarter of its value.
 fn named(names: &[&str], curves: &[&[f64]]) -> Plot {
-    let x_names = names.iter().map(|name| name.to_string()).collect();
-    let mut plot = Plot { x_names, ..lines(Scale::Linear, &[]) };
+    let places = (0..).map(|nth| (f64::from(nth) + 0.5) / names.len() as f64);
+    let x_ticks = places.clone().zip(names.iter().map(|name| name.to_string())).collect();
+    let mut plot = Plot { x_ticks, ..lines(Scale::Linear, &[]) };
     for (curve, values) in curves.iter().enumerate() {
-        let points: Vec<_> = (0..).map(f64::from).zip(values.iter().copied()).collect();
+        let points: Vec<_> = places.clone().zip(values.iter().copied()).collect();
         let bar = |&(x, y): &(f64, f64)| ErrorBar { curve, x, low: 0.75 * y, high: 1.25 * y };
         plot.error_bars.extend(points.iter().map(bar));
         plot.curves.push((format!("write = {curve}"), points));

@@ -1,4 +1,6 @@
-use kvsim_sim::api::{ActivityKind, Fault, MemberState, NodeReport, NodeState, StatusReport};
+use kvsim_sim::api::{
+    ActivityKind, Fault, Latencies, MemberState, NodeReport, NodeState, StatusReport,
+};
 
 use super::*;
 
@@ -26,7 +28,8 @@ fn nodes(count: usize) -> CommandResult {
 fn sample(successes: u64, failures: u64, p99_ms: Option<u64>) -> Option<ClientsSample> {
     let p99 = p99_ms.map(Duration::from_millis);
     let ran = Duration::from_millis(500);
-    Some(ClientsSample { ran, successes, late_successes: 0, failures, p50: p99, p99 })
+    let latencies = Latencies { p99, ..Latencies::default() };
+    Some(ClientsSample { ran, successes, failures, latencies, ..ClientsSample::default() })
 }
 
 fn frame() -> Frame {

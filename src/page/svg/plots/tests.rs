@@ -1,3 +1,5 @@
+use std::slice::from_ref;
+
 use super::*;
 use crate::command::findings::{ErrorBar, Scale};
 
@@ -47,7 +49,7 @@ fn numbers(svg: &str, part: &str, attribute: &str) -> Vec<Vec<f64>> {
 fn error_bar_spans_its_range_above_its_name() {
     let svg = plot(&Plot {
         title: "p99 (ms)".to_owned(),
-        x_names: vec!["one".to_owned(), "all".to_owned()],
+        x_ticks: vec![(0.0, "one".to_owned()), (1.0, "all".to_owned())],
         curves: vec![(String::new(), vec![(0.0, 1.0), (1.0, 3.0)])],
         error_bars: vec![ErrorBar { curve: 0, x: 1.0, low: 2.0, high: 5.0 }],
         ..Plot::default()
@@ -76,9 +78,10 @@ fn long_legend_wraps() {
 fn labels_and_non_finite_values_are_sanitized() {
     for value in [0.0, 1.0, f64::NAN, f64::INFINITY] {
         let mut sample = sample("<b>\0\u{202e}\u{ffff}", value);
-        sample.x_names = vec![sample.title.clone(); 3];
+        sample.x_ticks = [0.0, 0.5, 1.0].map(|place| (place, sample.title.clone())).into();
         sample.error_bars = vec![ErrorBar { curve: 0, x: 1.0, low: -value, high: value }];
-        for svg in [plots(&sample.title, std::slice::from_ref(&sample)).into(), plot(&sample).svg] {
+        let sheet = plots(&sample.title, from_ref(&sample), from_ref(&sample.title));
+        for svg in [sheet.into(), plot(&sample).svg] {
             assert!(svg.contains(r"&lt;b&gt;\x00"), "{svg}");
             assert!(
                 !["<b>", "\0", "\u{202e}", "\u{ffff}", "NaN", "inf"]

@@ -14,7 +14,7 @@ async function assertPlots(page) {
 pageTest("a saved sweep has its command, headline, table and plot", async (page) => {
   await page.goto(save(...SWEEP));
   await shows(page, "code", "kvsim sweep");
-  await shows(page, "h2", "Mean and range over 5 seeds, by nodes.");
+  await shows(page, "h2", "Mean of 5 seeds and 95% confidence interval, by nodes.");
   assert.equal(await page.locator("tbody tr:has(th):has(td)").count(), 2);
   await assertPlots(page);
   await assertAccessible(page);

@@ -22,6 +22,8 @@ pub struct ClientsOptions {
     pub level: Option<Level>,
     /// The period during which new requests start; [`Duration::MAX`] for no limit.
     pub duration: Duration,
+    /// The beginning of that period, whose requests the report leaves out.
+    pub warmup: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
     /// True if the user has set `keys`. Otherwise simulated clients read all keys that exist,
@@ -94,6 +96,7 @@ impl ClientsOptions {
             preset: None,
             level: None,
             duration: Duration::MAX,
+            warmup: Duration::ZERO,
             keys: 1_000,
             zipf: 0.0,
             value_size: 0,
@@ -134,7 +137,7 @@ impl ClientsOptions {
     }
 }
 
-/// The results of clients. A request with its retries counts once.
+/// The results of clients. A request with its retries counts once, unless it began in the warm-up.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClientsReport {
     /// Their workload.
@@ -148,7 +151,8 @@ pub struct ClientsReport {
     /// The number of reads that missed a write which was acknowledged before they began. Only a
     /// simulated cluster knows it at once.
     pub stale: Option<u64>,
-    /// The outcome of the increments, if the workload [has counters](ClientsOptions::has_counters).
+    /// The outcome of all increments, those of the warm-up too, if the workload
+    /// [has counters](ClientsOptions::has_counters).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub increments: Option<Increments>,
     /// The number of read repair write-backs, if simulated nodes have a capacity.
@@ -174,11 +178,14 @@ pub struct ClientsReport {
     /// The number of requests that timed out unsent, waiting for a free connection to a real
     /// engine.
     pub unsent: u64,
-    /// The totals of all requests. The interval is the arrival period under [`Load::Rate`], and
-    /// otherwise [`ClientsReport::took`].
+    /// The totals of all requests. The interval is from the end of the warm-up to the end of the
+    /// load, but the requests may have ended later.
     pub total: LoadInterval,
     /// The number of successes in `total` that came after the end of its interval.
     pub late_successes: u64,
+    /// The same requests as the measures describe them; `None` if the interval is empty.
+    #[serde(skip)]
+    pub sample: Option<ClientsSample>,
     /// The most frequent error, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub frequent_error: Option<FrequentError>,
@@ -199,20 +206,9 @@ impl ClientsReport {
         self.total.failures > 0 && self.total.successes == 0
     }
 
-    /// Returns the total without late successes. Otherwise, queues draining at the end would push
-    /// goodput above capacity.
-    pub fn without_late_successes(&self) -> LoadInterval {
-        LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
-    }
-
-    /// Returns the whole run as a sample, unless it took no time.
-    pub(crate) fn as_sample(&self) -> Option<ClientsSample> {
-        let LoadInterval { to: ran, successes, failures, p50, p99, .. } = self.total;
-        if ran == Duration::ZERO {
-            return None;
-        }
-        let late_successes = self.late_successes;
-        Some(ClientsSample { ran, successes, late_successes, failures, p50, p99 })
+    /// Returns the successes per second. See [`ClientsSample::goodput`].
+    pub fn goodput(&self) -> f64 {
+        self.sample.map_or(0.0, |sample| sample.goodput())
     }
 }
 
@@ -245,8 +241,8 @@ pub struct Preload {
     pub took: Duration,
 }
 
-/// What the clients saw during a part of their run, such as one `advance`.
-#[derive(Clone, Copy, Debug, Serialize)]
+/// What the clients saw during their run, or during a part of it such as one `advance`.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct ClientsSample {
     /// The time during which they began requests. It is not zero.
     #[serde(rename = "ran_us")]
@@ -255,27 +251,78 @@ pub struct ClientsSample {
     pub successes: u64,
     /// The number of `successes` that came after that time.
     pub late_successes: u64,
+    /// The requests that began in a warm-up and ended after it. The other fields leave them out.
+    #[serde(skip)]
+    pub from_warmup: FromWarmup,
     /// The requests that ended with an error: the failed and the indeterminate ones.
     pub failures: u64,
-    /// The median latency of the successes, if there were any.
+    /// The attempts sent, including retries.
+    #[serde(skip)]
+    pub attempts: u64,
+    /// The latencies of the successes.
+    #[serde(flatten)]
+    pub latencies: Latencies,
+    /// Those of the reads.
+    #[serde(skip)]
+    pub reads: Latencies,
+    /// Those of the writes.
+    #[serde(skip)]
+    pub writes: Latencies,
+}
+
+/// The requests that a warm-up has left in flight.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct FromWarmup {
+    /// Those that succeeded before the load ended.
+    pub successes: u64,
+    /// Those that ended with an error.
+    pub failures: u64,
+}
+
+/// The latencies of some successes. All are `None` if there was none.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Latencies {
+    /// The mean.
+    #[serde(skip)]
+    pub mean: Option<Duration>,
+    /// The median.
     #[serde(rename = "p50_us")]
     pub p50: Option<Duration>,
-    /// Their 99th percentile.
+    /// The 99th percentile.
     #[serde(rename = "p99_us")]
     pub p99: Option<Duration>,
+    /// The 99.9th percentile.
+    #[serde(skip)]
+    pub p999: Option<Duration>,
 }
 
 impl ClientsSample {
-    /// Returns the successes per second. Late ones do not count, or queues that drain at the end
-    /// would push goodput above capacity.
+    /// Returns the successes that came while the load lasted. Late ones do not count, or queues that
+    /// drain at the end would push goodput above capacity. Those from the warm-up do, or long queues
+    /// would lower it.
+    pub fn timely_successes(&self) -> u64 {
+        self.successes - self.late_successes + self.from_warmup.successes
+    }
+
+    /// Returns the [timely successes](ClientsSample::timely_successes) per second.
     pub fn goodput(&self) -> f64 {
-        per_second(self.successes - self.late_successes, self.ran)
+        per_second(self.timely_successes(), self.ran)
+    }
+
+    /// Returns the attempts per second.
+    pub fn attempt_rate(&self) -> f64 {
+        per_second(self.attempts, self.ran)
     }
 
     /// Returns the percentage of the requests that ended with an error, or `None` if none ended.
     pub fn error_percent(&self) -> Option<f64> {
-        let ended = self.successes + self.failures;
-        if ended > 0 { Some(100.0 * self.failures as f64 / ended as f64) } else { None }
+        let percent = |successes: u64, failures: u64| {
+            let ended = successes + failures;
+            if ended > 0 { Some(100.0 * failures as f64 / ended as f64) } else { None }
+        };
+        // In an outage, a closed loop may spend all its time on the requests of the warm-up.
+        let FromWarmup { successes, failures } = self.from_warmup;
+        percent(self.successes, self.failures).or(percent(successes, failures))
     }
 }
 

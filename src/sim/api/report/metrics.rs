@@ -89,6 +89,22 @@ pub struct AnomalyCounts {
     pub max_staleness: Option<std::time::Duration>,
 }
 
+/// How a simulated cluster has reacted to faults and commands. A time is `None` if there was no
+/// cause, or if the reaction to the last one has not come.
+#[derive(Clone, Copy, Debug)]
+pub struct Reactions {
+    /// From the last crash until some node suspected it.
+    pub suspicion: Option<Duration>,
+    /// From the last crash until no running node believed the crashed nodes up.
+    pub detection: Option<Duration>,
+    /// The times that a node was declared dead while it was up.
+    pub false_deaths: u64,
+    /// From the last fault that kept the leader from leading until a node took over.
+    pub failover: Option<Duration>,
+    /// The duration of the last join or removal.
+    pub ring_change: Option<Duration>,
+}
+
 /// An acknowledged write that reads do not return, because another has a later timestamp.
 #[derive(Clone, Debug, Serialize)]
 pub struct OverruledWrite {

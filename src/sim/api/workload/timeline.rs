@@ -1,21 +1,32 @@
 //! The timeline of a workload's run: its load per interval, and its active faults. Times are
 //! relative to the start of the run. The *driver* is the code that sends the requests.
+//!
+//! ```text
+//! 0         warmup                      end of the load
+//! | warm-up | interval | interval | ..  | the last requests end
+//!        |----x  left out            |------x  counts, as a late success or as a failure
+//! ```
+//!
+//! The total describes the requests that *began* after the warm-up, each to its end. An error can
+//! take as long as the timeout, so the requests that have *ended* in some period have too few or
+//! too many errors. The intervals and the samples describe such periods all the same, because they
+//! show what a client sees at that time.
 
 use kvsim_core::types::{Duration, Time};
 
-use crate::api::OperationKind;
 use crate::api::report::{
-    ClientsSample, FaultSpan, LoadInterval, NodeUtilisation, OperationMetrics,
+    ClientsSample, FaultSpan, FromWarmup, Latencies, LoadInterval, NodeUtilisation,
 };
 use crate::api::stats::{OpStats, OpStatus};
 
 /// The intervals of a run.
 ///
 /// The `on_` methods count into the current interval, until the driver calls `end_interval` at the
-/// time `interval_end`. Whatever happens after the last interval counts only in the total.
+/// time `interval_end`. The warm-up is an interval that is not kept.
 #[derive(Debug)]
 pub(super) struct Timeline {
-    /// The end of the last interval.
+    warmup: Duration,
+    /// The end of the load, and of the last interval.
     duration: Duration,
     /// The length of an interval.
     every: Duration,
@@ -23,10 +34,12 @@ pub(super) struct Timeline {
     current: LoadInterval,
     /// The latencies of the successes in the current interval.
     successes: OpStats,
-    /// The same for all ended intervals together.
-    earlier_successes: OpStats,
-    /// Indexed by [`Sampler`].
-    samples: [OpenSample; 2],
+    /// The number of requests that began after the warm-up.
+    offered: u64,
+    /// What has become of them.
+    total: Tally,
+    /// What has happened since each [`Sampler`] took its last sample.
+    samples: [Tally; 2],
 }
 
 /// A reader of samples. Each has its own, so that looking does not change what is measured.
@@ -34,98 +47,165 @@ pub(super) struct Timeline {
 pub enum Sampler {
     /// What is shown along the way, such as a frame of `watch`.
     Display,
-    /// The measures, which describe a whole `advance`.
-    Measures,
+    /// The goals of lessons, which describe a whole `advance`.
+    Goals,
 }
 
-/// The requests that have ended since the last [sample](Timeline::take_sample) was taken.
+/// A request that has ended.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    pub arrived: Duration,
+    pub took: Duration,
+    pub status: OpStatus,
+    pub is_write: bool,
+}
+
+/// The counts of a [`ClientsSample`] that is not complete yet.
 #[derive(Debug, Default)]
-struct OpenSample {
+struct Tally {
     from: Duration,
-    requests: OpStats,
+    reads: OpStats,
+    writes: OpStats,
+    attempts: u64,
     late_successes: u64,
+    from_warmup: FromWarmup,
 }
 
-impl OpenSample {
-    fn add(&mut self, status: OpStatus, latency: Duration, is_late: bool) {
+impl Tally {
+    fn add(&mut self, Ending { took, status, is_write, .. }: Ending, is_late: bool) {
+        let stats = if is_write { &mut self.writes } else { &mut self.reads };
         if status != OpStatus::Ok {
-            return self.requests.ended(status, None);
+            return stats.ended(status, None);
         }
-        self.requests.ended(status, Some(latency));
+        stats.ended(status, Some(took));
         if is_late {
             self.late_successes += 1;
+        }
+    }
+
+    /// Returns the sample of the time until `to`.
+    fn sample(&self, to: Duration) -> ClientsSample {
+        let all = OpStats::sum([&self.reads, &self.writes]);
+        let [successes, failed, indeterminate] = all.counts;
+        ClientsSample {
+            ran: to.max(self.from) - self.from,
+            successes,
+            late_successes: self.late_successes,
+            from_warmup: self.from_warmup,
+            failures: failed + indeterminate,
+            attempts: self.attempts,
+            latencies: latencies(&all),
+            reads: latencies(&self.reads),
+            writes: latencies(&self.writes),
         }
     }
 }
 
 impl Timeline {
-    /// Without `every`, the whole `duration` is one interval.
-    pub fn new(duration: Duration, every: Option<Duration>) -> Timeline {
+    /// Without `every`, all of the `duration` after the `warmup` is one interval.
+    pub fn new(warmup: Duration, duration: Duration, every: Option<Duration>) -> Timeline {
         Timeline {
+            warmup,
             duration,
             every: every.unwrap_or(duration),
             ended: Vec::new(),
             current: LoadInterval::default(),
             successes: OpStats::default(),
-            earlier_successes: OpStats::default(),
+            offered: 0,
+            total: Tally { from: warmup, ..Tally::default() },
             samples: Default::default(),
         }
+    }
+
+    /// Returns true if the total includes a request that has `arrived` at this time.
+    pub fn is_measured(&self, arrived: Duration) -> bool {
+        arrived >= self.warmup
+    }
+
+    /// Returns true until the driver has ended the warm-up.
+    pub fn is_warming_up(&self) -> bool {
+        self.current.from < self.warmup
     }
 
     /// Counts a request in the interval in which it arrived. That interval may have ended, if the
     /// request had to wait for a free connection.
     pub fn on_arrival(&mut self, at: Duration) {
+        if !self.is_measured(at) {
+            return;
+        }
+        self.offered += 1;
         let index = self.ended.partition_point(|interval| interval.to <= at);
         let interval = self.ended.get_mut(index).unwrap_or(&mut self.current);
         interval.offered += 1;
     }
 
-    pub fn on_attempt(&mut self) {
+    /// Counts an attempt of a request that has `arrived` at this time.
+    pub fn on_attempt(&mut self, arrived: Duration) {
         self.current.attempts += 1;
+        for sample in &mut self.samples {
+            sample.attempts += 1;
+        }
+        if self.is_measured(arrived) {
+            self.total.attempts += 1;
+        }
     }
 
     /// Counts the end of a request. Only the latency of a success is kept.
-    pub fn on_end(&mut self, status: OpStatus, latency: Duration, is_write: bool) {
-        if status == OpStatus::Ok {
+    pub fn on_end(&mut self, ending: Ending) {
+        let is_success = ending.status == OpStatus::Ok;
+        if is_success {
             self.current.successes += 1;
-            if !is_write {
+            if !ending.is_write {
                 self.current.successful_reads += 1;
             }
-            self.successes.ended(status, Some(latency));
+            self.successes.ended(ending.status, Some(ending.took));
         } else {
             self.current.failures += 1;
         }
 
         let is_late = self.interval_end().is_none();
         for sample in &mut self.samples {
-            sample.add(status, latency, is_late);
+            sample.add(ending, is_late);
+        }
+        if self.is_measured(ending.arrived) {
+            self.total.add(ending, is_late);
+        } else if !self.is_warming_up() {
+            let FromWarmup { successes, failures } = &mut self.total.from_warmup;
+            *successes += u64::from(is_success && !is_late);
+            *failures += u64::from(!is_success);
         }
     }
 
-    /// Returns what has happened since the previous call for `sampler`, or `None` if the last
-    /// interval had ended by then.
+    /// Returns what has happened since the previous call for `sampler`, or `None` if the load had
+    /// ended by then.
     pub fn take_sample(&mut self, sampler: Sampler, now: Duration) -> Option<ClientsSample> {
-        let next = OpenSample { from: now, ..OpenSample::default() };
-        let OpenSample { from, requests, late_successes } =
-            std::mem::replace(&mut self.samples[sampler as usize], next);
-        let to = now.min(self.duration);
-        if to <= from {
-            return None;
-        }
-
-        let metrics = requests.report(OperationKind::Any);
-        let (p50, p99) = percentiles(&metrics);
-        Some(ClientsSample {
-            ran: to - from,
-            successes: metrics.ok,
-            late_successes,
-            failures: metrics.failed + metrics.indeterminate,
-            p50,
-            p99,
-        })
+        let next = Tally { from: now, ..Tally::default() };
+        let tally = std::mem::replace(&mut self.samples[sampler as usize], next);
+        self.sample_of(&tally, now)
     }
 
-    /// Ends the last interval no later than `end`.
+    /// Returns the total so far as a sample, or `None` if there was no load after the warm-up.
+    pub fn total_sample(&self, now: Duration) -> Option<ClientsSample> {
+        self.sample_of(&self.total, now)
+    }
+
+    fn sample_of(&self, tally: &Tally, now: Duration) -> Option<ClientsSample> {
+        let to = now.min(self.duration);
+        if to > tally.from { Some(tally.sample(to)) } else { None }
+    }
+
+    /// Returns the number of requests that began after the warm-up, and have not ended.
+    pub fn unfinished(&self) -> u64 {
+        let Tally { reads, writes, .. } = &self.total;
+        self.offered - reads.counts.iter().chain(&writes.counts).sum::<u64>()
+    }
+
+    /// Returns the time from which no request begins.
+    pub fn load_end(&self) -> Duration {
+        self.duration
+    }
+
+    /// Ends the load no later than `end`.
     pub fn shorten(&mut self, end: Duration) {
         self.duration = self.duration.min(end);
     }
@@ -136,51 +216,55 @@ impl Timeline {
         if from >= self.duration {
             return None;
         }
-        Some((from + self.every).min(self.duration))
+        let end = if self.is_warming_up() { self.warmup } else { from + self.every };
+        Some(end.min(self.duration))
     }
 
     pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
-        let counts = std::mem::replace(
-            &mut self.current,
-            LoadInterval { from: now, ..LoadInterval::default() },
-        );
-        let successes = std::mem::take(&mut self.successes);
-        self.ended.push(with_latencies(LoadInterval { to: now, busiest, ..counts }, &successes));
-        self.earlier_successes = OpStats::sum([&self.earlier_successes, &successes]);
+        let is_warmup = self.is_warming_up();
+        let next = LoadInterval { from: now, ..LoadInterval::default() };
+        let counts = std::mem::replace(&mut self.current, next);
+        let Latencies { p50, p99, .. } = latencies(&std::mem::take(&mut self.successes));
+        if is_warmup {
+            // A request may have arrived at this very moment.
+            self.current.offered = counts.offered;
+        } else {
+            self.ended.push(LoadInterval { to: now, busiest, p50, p99, ..counts });
+        }
     }
 
     pub fn intervals(&self) -> &[LoadInterval] {
         &self.ended
     }
 
-    /// Returns the totals of all requests, over the span of the ended intervals. `busiest` is
-    /// unset.
-    pub fn total(&self) -> LoadInterval {
-        let mut total = LoadInterval { to: self.current.from, ..LoadInterval::default() };
-        for interval in self.ended.iter().chain([&self.current]) {
-            total.offered += interval.offered;
-            total.attempts += interval.attempts;
-            total.successes += interval.successes;
-            total.successful_reads += interval.successful_reads;
-            total.failures += interval.failures;
-        }
-        with_latencies(total, &OpStats::sum([&self.earlier_successes, &self.successes]))
-    }
-
-    /// Returns the number of successes since the end of the last interval.
-    pub fn late_successes(&self) -> u64 {
-        self.current.successes
+    /// Returns the total, over the span of the ended intervals, and its number of late successes.
+    /// `busiest` is unset.
+    pub fn total(&self) -> (LoadInterval, u64) {
+        let to = self.current.from;
+        let sample = self.total.sample(to);
+        let total = LoadInterval {
+            from: self.warmup.min(to),
+            to,
+            offered: self.offered,
+            attempts: sample.attempts,
+            successes: sample.successes,
+            successful_reads: self.total.reads.counts[OpStatus::Ok as usize],
+            failures: sample.failures,
+            p50: sample.latencies.p50,
+            p99: sample.latencies.p99,
+            busiest: None,
+        };
+        (total, sample.late_successes)
     }
 }
 
-fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
-    let (p50, p99) = percentiles(&successes.report(OperationKind::Any));
-    LoadInterval { p50, p99, ..interval }
-}
-
-/// Returns the p50 and the p99 of the successes, if there are any.
-fn percentiles(metrics: &OperationMetrics) -> (Option<Duration>, Option<Duration>) {
-    if metrics.ok == 0 { (None, None) } else { (Some(metrics.p50), Some(metrics.p99)) }
+fn latencies(successes: &OpStats) -> Latencies {
+    Latencies {
+        mean: successes.mean(),
+        p50: successes.quantile(0.5),
+        p99: successes.quantile(0.99),
+        p999: successes.quantile(0.999),
+    }
 }
 
 /// The faults during a run.

@@ -1,17 +1,17 @@
-//! What the clients saw during the part of their run that is measured.
+//! What the clients saw during their run, or during one `advance`.
 
 use kvsim_core::types::Time;
 
 use crate::api::{CacheReads, ClientsSample, ReadReport, ValueSource};
 
-/// The last `advance` of a run, or the whole run if it had none.
+/// A period of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Measurement {
     /// The start of that period.
     pub began: Time,
-    /// The requests that ended in it.
+    /// Its requests.
     pub sample: ClientsSample,
-    /// The reads that were answered in it.
+    /// The reads among their attempts.
     pub reads: ReadCounts,
 }
 
