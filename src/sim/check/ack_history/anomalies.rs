@@ -596,7 +596,10 @@ impl WriteStart {
         // version or a newer one.
         let indeterminate = self.indeterminate.as_ref()?;
         let is_stored = replica_version.is_some_and(|stored| stored >= indeterminate.version);
-        if is_stored && indeterminate.version > version { Some(indeterminate) } else { None }
+        // Two writes of the same microsecond are concurrent, and their coordinators break the tie.
+        let is_tie = indeterminate.version.time == self.at;
+        let is_newer = indeterminate.version > version && !is_tie;
+        if is_stored && is_newer { Some(indeterminate) } else { None }
     }
 }
 

@@ -161,3 +161,19 @@ fn stored_indeterminate_write_causes_skew_loss() {
         );
     }
 }
+
+/// A node that learns of its lost data gives up its writes at once, even one that has just begun.
+#[test]
+fn write_of_the_same_microsecond_is_no_clock_skew() {
+    for (timestamp, lost) in [(20, 0), (21, 1)] {
+        let mut acks = AckHistory::default();
+        let given_up = entry("given up", 3, timestamp);
+        let start = begin(&acks, 20, &[]);
+        acks.on_indeterminate(&key(), &given_up, &start, Time(20));
+
+        let start = begin(&acks, 20, &[]);
+        let next = AckedWrite::new(&entry("next", 1, 20), nodes(&[1, 2]), nodes(&[1, 2, 3]));
+        acks.on_stored(&key(), next, start, Some(given_up.version), Time(22));
+        assert_eq!(counts(&acks), (lost, 0), "{timestamp}");
+    }
+}
