@@ -425,3 +425,32 @@ fn version_that_is_being_removed_hides_no_put() {
     }
     assert!(acknowledged > 0);
 }
+
+/// The leaver has lost a write, so it cannot hand it to the survivor that missed it. A quorum read
+/// asks both survivors, and still finds it.
+#[test]
+fn leaver_hands_over_no_write_that_it_has_lost() {
+    let config = ClusterConfig { nodes: 3, sync: SyncPolicy::Never, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    cluster.watch(true);
+    cluster.advance(Duration::from_secs(3));
+    let leader = cluster.inspect().leader().leader.unwrap();
+    let mut others = cluster.members();
+    others.retain(|name| *name != leader);
+    let [leaver, stale] = others.try_into().unwrap();
+
+    cluster.partition(&[vec![&leaver], vec![&stale]]).unwrap();
+    let via = RequestOptions { via: Some(leaver.clone()), ..RequestOptions::default() };
+    cluster.put("key", "value", &via).unwrap();
+    cluster.start_remove_node(&leaver).unwrap();
+    cluster.power_loss(&leaver).unwrap();
+    cluster.start_admin(AdminCommand::Restart { name: leaver }).unwrap();
+
+    while cluster.members().len() == 3 && cluster.now().since_start() < Duration::from_secs(9) {
+        cluster.step();
+        assert_eq!(cluster.check().violations, []);
+    }
+    assert_eq!(cluster.peek(&stale, "key"), Some(None), "the write must not have been copied");
+    let read = cluster.get("key", &RequestOptions::default()).unwrap();
+    assert_eq!(read.value.as_deref(), Some(&b"value"[..]));
+}

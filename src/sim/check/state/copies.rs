@@ -449,8 +449,16 @@ impl<'a> CopyCensus<'a> {
         // MOVE-2: a quorum of the new owners must have the write before reads ask them. For a write
         // made during the change, the copies that its own level asked for are enough too.
         let due_level = if is_from_change { level } else { Level::Quorum };
+        // A leaver cannot hand over what it has lost. Then every quorum must still meet a copy.
+        let has_left_without =
+            |node: &NodeId| !new.contains(*node) && self.acks.has_lost(*node, key, version);
+        let is_excused = |holders: usize| {
+            old.as_slice().iter().any(has_left_without)
+                && holders + needed(Level::Quorum, new) > new.len()
+        };
         if stage >= Stage::ReadBoth
-            && self.missing_copies(key, version, Level::Quorum, new).is_some()
+            && let Some((holders, _)) = self.missing_copies(key, version, Level::Quorum, new)
+            && !is_excused(holders)
             && let Some((holders, required)) = self.missing_copies(key, version, due_level, new)
         {
             let subject = format!("the new replicas of {} serve reads", shown(key));
