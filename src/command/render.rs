@@ -69,3 +69,11 @@ fn group_by_key<K: PartialEq, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Vec
     }
     groups
 }
+
+/// Returns the value of a measure in JSON. A whole number has no fraction.
+fn measured(value: Option<f64>) -> serde_json::Value {
+    match value {
+        Some(value) if value == (value as i64) as f64 => (value as i64).into(),
+        value => value.into(),
+    }
+}

@@ -27,8 +27,8 @@ use crate::session::save::SaveTarget;
 use crate::session::simulation::{Simulation, SimulationOptions};
 use crate::session::sweep::{self, MeasureFn};
 
-/// Runs `kvsim sweep` on the script of `options`, and prints the result, as CSV if `is_csv`. A saved
-/// result names the `command`.
+/// Runs `kvsim sweep` on the script of `options`, and prints the result, as CSV if `is_csv`. A
+/// saved result names the `command`.
 pub(crate) fn run_sweep(
     mut sweep: Sweep,
     command: String,

@@ -30,6 +30,7 @@ use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::measured;
 use super::ring_change::zone_warning;
 use super::{TimeBase, findings};
 use crate::command::error::CommandError;
@@ -669,14 +670,6 @@ fn comparison(report: &ReplayReport) -> Value {
     }
     measures["waiting"] = pair(report.before.waiting.into(), report.after.waiting.into());
     json!({ "lost_writes": measured(report.measure("lost_writes").after), "measures": measures })
-}
-
-/// Returns the value of a measure. A whole number has no fraction.
-pub(super) fn measured(value: Option<f64>) -> Value {
-    match value {
-        Some(value) if value == (value as i64) as f64 => json!(value as i64),
-        value => json!(value),
-    }
 }
 
 /// Describes the load that `clients` generates.

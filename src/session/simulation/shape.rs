@@ -184,4 +184,5 @@ fn cannot_replay(error: ReplayError) -> CommandError {
 const MAX_DIFFERENCES: usize = 5;
 const UNMEASURED_CLIENTS: &str =
     "the clients are not compared, because they have had no time after their start and warm-up";
-const UNCOUNTED_LOSSES: &str = "a node is down after a power loss, and the writes that it has lost count only once it restarts";
+const UNCOUNTED_LOSSES: &str = "a node is down after a power loss, and the writes that it has \
+                                lost count only once it restarts";

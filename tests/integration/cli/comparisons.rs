@@ -221,7 +221,10 @@ proptest! {
     fn config_reports_what_differs_between_fresh_runs(
         load in load(),
         faults in disturbances(),
-        earlier in prop::sample::select(vec!["clock", "clients; drop 60%; advance 1s; heal; clients stop"]),
+        earlier in prop::sample::select(vec![
+            "clock",
+            "clients; drop 60%; advance 1s; heal; clients stop",
+        ]),
         level in prop::sample::select(vec!["one", "quorum"]),
         (name, value) in prop::sample::select(vec![
             ("nodes", "5"), ("replicas", "1"), ("seed", "2"), ("hints", "off"), ("phi", "3"),
@@ -237,7 +240,8 @@ proptest! {
         let output = text(&run(&script, &[]).stdout);
         for ((field, words, before), (_, _, after)) in before.into_iter().zip(after) {
             let compared = &reply["measures"][field];
-            prop_assert_eq!([&compared["before"], &compared["after"]], [before, after], "{}", field);
+            let pair = [&compared["before"], &compared["after"]];
+            prop_assert_eq!(pair, [before, after], "{}", field);
             if before != after {
                 let is_lost = field == "lost_writes" && output.contains("The new cluster has lost");
                 prop_assert!(is_lost || output.contains(&format!("of {words} is")), "{output}");

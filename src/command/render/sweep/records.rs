@@ -6,7 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use super::columns::Column;
-use crate::command::render::json::measured;
+use crate::command::render::measured;
 use crate::command::sweep::SweepReport;
 
 pub(in crate::command::render) fn json(report: &SweepReport) -> Value {

@@ -297,9 +297,9 @@ pub struct Latencies {
 }
 
 impl ClientsSample {
-    /// Returns the successes that came while the load lasted. Late ones do not count, or queues that
-    /// drain at the end would push goodput above capacity. Those from the warm-up do, or long queues
-    /// would lower it.
+    /// Returns the successes that came while the load lasted. Late ones do not count, or queues
+    /// that drain at the end would push goodput above capacity. Those from the warm-up do, or long
+    /// queues would lower it.
     pub fn timely_successes(&self) -> u64 {
         self.successes - self.late_successes + self.from_warmup.successes
     }

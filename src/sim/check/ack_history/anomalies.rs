@@ -98,8 +98,9 @@ impl AckHistory {
         start
     }
 
-    /// Notes that `version` of `key` arrives at `node`. If it replaces the newest acknowledged write
-    /// there, the node has still seen that write. `holds` tells whether the node has a version now.
+    /// Notes that `version` of `key` arrives at `node`. If it replaces the newest acknowledged
+    /// write there, the node has still seen that write. `holds` tells whether the node has a
+    /// version now.
     pub(crate) fn on_arrival(
         &mut self,
         key: &Key,
