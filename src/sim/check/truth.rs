@@ -107,9 +107,8 @@ fn can_elect(world: &World, voters: &[NodeId]) -> bool {
 fn is_calm_for(world: &World, bound: Duration) -> bool {
     // This runs after most events, so the conditions that are cheap and often false come first.
     let Some(since) = world.network_sound_since() else { return false };
-    if !world.has_passed(since.max(world.faults.last_disruption), bound)
-        || !world.faults.delay_nothing(&world.network)
-    {
+    let since = since.max(world.faults.last_disruption).max(world.faults.last_late_arrival);
+    if !world.has_passed(since, bound) || !world.faults.delay_nothing(&world.network) {
         return false;
     }
 

@@ -93,6 +93,9 @@ pub struct Faults {
     last_change: Time,
     /// The last time at which a process started or ended, or the voters changed.
     pub last_disruption: Time,
+    /// The last arrival of a message that takes longer than a round of gossip. Healing does not
+    /// hurry the messages that are on their way.
+    pub last_late_arrival: Time,
 }
 
 /// A kill that waits for a ring change to reach a stage.

@@ -13,6 +13,7 @@
 use kvsim_core::node::{Durability, Node, Now};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, NodeId, Time};
 
@@ -197,6 +198,12 @@ impl World {
                 self.network.count_dropped();
             }
             return self.lose_message(&envelope, number, LossCause::TooLong, sink);
+        }
+
+        let longest_delay = delay.max(duplicate_delay.unwrap_or_default());
+        if longest_delay > MembershipOptions::default().interval {
+            let latest = &mut self.faults.last_late_arrival;
+            *latest = (departure + longest_delay).max(*latest);
         }
 
         if let Some(duplicate_delay) = duplicate_delay {

@@ -454,3 +454,26 @@ fn leaver_hands_over_no_write_that_it_has_lost() {
     let read = cluster.get("key", &RequestOptions::default()).unwrap();
     assert_eq!(read.value.as_deref(), Some(&b"value"[..]));
 }
+
+/// A slow node's heartbeats are still on their way when it is killed, and keep it alive in the
+/// views of the others. Detection can begin only with the last of them.
+#[test]
+fn heartbeats_in_flight_delay_the_detection_of_a_death() {
+    for slow_seconds in 20..26 {
+        let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.watch(true);
+        super::hot_keys::set_latency(&mut cluster, 200.0);
+        cluster.slow("node1", 30.0).unwrap();
+        cluster.advance(Duration::from_secs(slow_seconds));
+        cluster.heal(HealScope::All);
+        cluster.kill("node1").unwrap();
+
+        let killed = cluster.now();
+        while cluster.now().since(killed) < Duration::from_secs(20) {
+            cluster.advance(Duration::from_millis(100));
+            assert_eq!(cluster.check().violations, []);
+        }
+        assert!(cluster.inspect().reactions().detection.is_some(), "{slow_seconds}");
+    }
+}
