@@ -103,7 +103,7 @@ impl Session for RealSession {
     }
 
     fn save(&mut self, target: &SaveTarget, _: &mut dyn Progress) -> CommandResult {
-        target.write_history(&self.cluster.history(), &self.cluster.title())
+        target.write_history(self.cluster.history(), &self.cluster.title())
     }
 
     fn close(self: Box<Self>) -> Result<Option<String>, CommandError> {

@@ -14,7 +14,8 @@ use kvsim_sim::history::{self, HistoryFormat, RecordedHistory};
 use super::verdict;
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
-use crate::command::paths::file_name;
+use crate::command::numbers::grouped;
+use crate::command::paths::{file_name, for_shell};
 use crate::command::{CommandError, Response, escape};
 use crate::page::{self, FindingsPage, PageData, svg};
 
@@ -123,11 +124,19 @@ impl SaveTarget {
     /// verdict instead: the result of checking that history.
     pub fn write_history(
         &self,
-        recorded: &RecordedHistory,
+        mut recorded: RecordedHistory,
         store: &str,
     ) -> Result<Response, CommandError> {
         self.check_for_engine()?;
-        let notes = verdict::caveats(recorded);
+        let replaced = recorded.replace_older_data();
+        let recorded = &recorded;
+        let mut notes = verdict::caveats(recorded);
+        if replaced > 0 {
+            notes.push(format!(
+                "stand-ins replace the keys and values that this session did not write ({})",
+                grouped(replaced as u64)
+            ));
+        }
         if recorded.operations.is_empty() {
             let mut problem = "the history is empty".to_owned();
             for note in &notes {

@@ -275,7 +275,7 @@ impl Session for Simulation {
         self.stop_time();
         self.player.cluster.sync()?;
         if target.is_history() {
-            target.write_history(&self.cluster().inspect().history(), "a simulated cluster")
+            target.write_history(self.cluster().inspect().history(), "a simulated cluster")
         } else if target.is_script() {
             target.write_script(script::write(self))
         } else {

@@ -30,6 +30,7 @@ mod proof;
 mod recorder;
 mod register;
 mod search;
+mod stand_ins;
 #[cfg(test)]
 mod testing;
 mod verdict;

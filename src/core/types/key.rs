@@ -51,6 +51,15 @@ impl Key {
         }
     }
 
+    /// Returns a key for drawings, which has this key's place on the ring but not its text. It must
+    /// not be stored or sent, because its token is not the hash of its bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stand_in(&self) -> Key {
+        let name = format!("#{:08x}", self.token.0 >> 32);
+        Key { token: self.token, bytes: KeyBytes::new(name.as_bytes()) }
+    }
+
     /// Returns the hidden key of a transaction's record.
     pub fn record(id: TransactionId) -> Key {
         Key {

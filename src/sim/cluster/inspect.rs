@@ -16,7 +16,7 @@ use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 use kvsim_core::storage::wal::{WalFollower, WalProgress};
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Key, NodeId};
+use kvsim_core::types::{Key, Level, NodeId, Value};
 
 use super::admin::validate::{joiner, removal};
 use super::change::ChangeLog;
@@ -39,6 +39,7 @@ use crate::history::RecordedHistory;
 use crate::record::explain::event_report;
 use crate::record::recorder::Recorder;
 use crate::record::recorder::logs::{describe, describe_loss};
+use crate::record::recorder::own_texts::NO_TEXT;
 use crate::world::World;
 
 /// The most records or values that one answer lists.
@@ -92,6 +93,26 @@ impl<'a> Inspector<'a> {
     /// Like [`Inspector::count`], with the keys of the simulated clients apart.
     pub fn key_count(&self) -> KeyCount {
         KeyCount::new(self.world.stored_keys().keys.iter().map(Key::bytes))
+    }
+
+    /// Returns the newest value of `key` on its replicas, and true if that has a TTL. Returns
+    /// `Some(None)` if the key has no value, and `None` if too few replicas are up for a read at
+    /// `level`, which defaults to the cluster's.
+    pub fn newest_value(&self, key: &Key, level: Option<Level>) -> Option<Option<(Value, bool)>> {
+        self.world.newest_value(key, level.unwrap_or(self.world.config.levels.read))
+    }
+
+    /// Returns `key` for a file that may be shared: a stand-in, unless the
+    /// recorded session has written or named it.
+    pub fn shareable_key(&self, key: &Key) -> Key {
+        self.observers.recorder.as_ref().map_or_else(|| key.clone(), |it| it.own_texts.key(key))
+    }
+
+    /// Like [`Inspector::shareable_key`], for a value.
+    pub fn shareable_value(&self, value: Value) -> Value {
+        let is_own =
+            self.observers.recorder.as_ref().is_none_or(|it| it.own_texts.has_value(&value));
+        if is_own { value } else { NO_TEXT.as_bytes().into() }
     }
 
     /// Returns the nodes with their states, sorted by name.

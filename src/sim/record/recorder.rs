@@ -28,6 +28,7 @@ mod held;
 mod keys;
 pub(crate) mod logs;
 mod operations;
+pub(crate) mod own_texts;
 mod pulse;
 pub(crate) mod sample;
 mod series;
@@ -50,6 +51,7 @@ use self::held::HeldVersions;
 use self::keys::{PendingWrite, TypedKeys};
 use self::logs::LogRecorder;
 use self::operations::TYPED_PER_COMMAND;
+use self::own_texts::OwnTexts;
 use self::pulse::PulseSampler;
 use self::sample::KeySampler;
 use self::state::StateRecorder;
@@ -93,6 +95,7 @@ pub(crate) struct Recorder {
     background_operations: BTreeSet<u64>,
     pub(crate) typed_keys: TypedKeys,
     held_versions: HeldVersions,
+    pub(crate) own_texts: OwnTexts,
     /// The numbers of anomalies that the recording has counted so far.
     anomalies: AnomalyCounts,
     /// Absent until a live page asks for its first pulse.
@@ -148,6 +151,7 @@ impl Recorder {
         let mut recorder = Recorder {
             is_shape_outdated: true,
             earlier_messages: world.last_message,
+            own_texts: OwnTexts::new(!world.dir.directory.is_new),
             ..Recorder::default()
         };
         recorder.key_sampler.reset_from(world);
@@ -170,6 +174,9 @@ impl Recorder {
             _ => true,
         });
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
+        for timed in &mut events {
+            self.own_texts.redact(&mut timed.event);
+        }
 
         let header = RecordingHeader {
             title: title.to_owned(),
@@ -393,6 +400,7 @@ impl Recorder {
     /// Adds a text for the page to show, such as a command or its output.
     pub fn narrate(&mut self, world: &World, event: RecordedEvent) {
         self.between_commands(world);
+        self.own_texts.on_narration(&event);
         let event = TimedEvent { virtual_us: world.now, sequence: self.tape.sequence, event };
         push_bounded(&mut self.narration, event, MAX_NARRATION);
     }

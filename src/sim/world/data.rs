@@ -8,7 +8,7 @@ use kvsim_core::node::{MergedScan, hide_cleared, list_page};
 use kvsim_core::protocol::transaction::is_committed;
 use kvsim_core::storage::key_map::KeyMap;
 use kvsim_core::storage::store::{KeyListing, Store};
-use kvsim_core::types::{Entry, Key, NodeId, TokenRange, Value, Version};
+use kvsim_core::types::{Entry, Intent, Key, Level, NodeId, TokenRange, Value, Version};
 
 use super::World;
 use crate::api::{CopyState, Error, Placement, ReplicaCopy, StoredKeys};
@@ -222,16 +222,48 @@ impl World {
             return is_visible;
         }
         let Some(entry) = self.hosts.newest_entry(key) else { return is_visible };
-        let Some(intent) = entry.intent() else { return is_visible };
-
-        // The transaction's record says whether its intents have taken effect.
-        let record = self.hosts.newest_entry(&Key::record(intent.transaction));
-        if let Some(Entry { value: Some(state), .. }) = record
-            && is_committed(&state)
-        {
-            return intent.value.is_some() && intent.expires.is_none_or(|at| at > self.now);
+        match self.committed_intent(&entry) {
+            Some(intent) => intent.value.is_some() && intent.expires.is_none_or(|at| at > self.now),
+            None => is_visible,
         }
-        is_visible
+    }
+
+    /// Returns the intent of `entry`, if the transaction's record says that it has taken effect.
+    fn committed_intent<'a>(&self, entry: &'a Entry) -> Option<&'a Intent> {
+        let intent = entry.intent()?;
+        let record = self.hosts.newest_entry(&Key::record(intent.transaction))?;
+        is_committed(&record.value?).then_some(intent)
+    }
+
+    /// Implements [`Inspector::newest_value`](crate::cluster::Inspector::newest_value).
+    pub(crate) fn newest_value(&self, key: &Key, level: Level) -> Option<Option<(Value, bool)>> {
+        let replicas = self.topology.replicas(key.token());
+        let mut readable = 0;
+        let mut newest: Option<Entry> = None;
+        for &id in replicas.as_slice() {
+            let Some(Ok(entry)) = self.hosts.store(id).map(|store| store.peek(key)) else {
+                continue;
+            };
+            // A recovering replica may lack the key, so it counts for nothing.
+            if !self.hosts.get(id).is_some_and(|host| host.is_recovering()) {
+                readable += 1;
+            }
+            newest = newest.into_iter().chain(entry).max_by_key(|entry| entry.version);
+        }
+        if readable < level.need(replicas.len()).min(replicas.len()) {
+            return None;
+        }
+
+        let cleared_before = self.topology.record().cleared_before;
+        let Some(entry) = newest.filter(|entry| entry.version > cleared_before) else {
+            return Some(None);
+        };
+        let (value, expires) = match self.committed_intent(&entry) {
+            Some(intent) => (intent.value.clone(), intent.expires),
+            None => (entry.value, entry.expires),
+        };
+        let has_expired = expires.is_some_and(|at| at <= self.now);
+        Some(value.filter(|_| !has_expired).map(|value| (value, expires.is_some())))
     }
 
     /// Returns the value of `key` on one node, or `Some(None)` if it has no visible value there.

@@ -271,7 +271,7 @@ fn recorded_log_includes_earlier_sessions() {
         log_of(&page_events(&fs::read_to_string(folder.path().join("a.html")).unwrap()));
     assert!(total > 31, "{total}");
     assert!(records.len() == 20, "{total}");
-    for part in [r#""put","1","a""#, r#""delete","","a""#, r#""clock""#] {
+    for part in [r#""put","…","…""#, r#""delete","","…""#, r#""clock""#] {
         assert!(json!(records).to_string().contains(part), "{records:?}");
     }
 }

@@ -62,7 +62,10 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
 
     let mut drawing = Drawing::default();
     heading(&mut drawing, 0.0, &title, &subtitle);
-    let dots = dial.dots(&KeySample::new(&world.stored_keys().keys));
+    let inspector = cluster.inspect();
+    let mut sample = KeySample::new(&world.stored_keys().keys);
+    sample.keys = sample.keys.iter().map(|key| inspector.shareable_key(key)).collect();
+    let dots = dial.dots(&sample);
     let mut layers = dial.arcs().svg + &dots;
     if let Some(walk) = &walk {
         layers += &walk.svg;
@@ -70,7 +73,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     place(&mut drawing, RING_CENTRE, 1.0, &layers);
 
     // Stack the cards to the right of the ring.
-    let nodes = cluster.inspect().nodes();
+    let nodes = inspector.nodes();
     let most_copies = nodes.iter().map(|node| node.keys).max().unwrap_or(0).max(1);
     let mut y = 100.0;
     let mut hidden = 0;
@@ -83,6 +86,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
         }
 
         let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
+        let value = value.map(|value| inspector.shareable_value(value));
         // A replica has the hue that the walk gave it.
         let hue = match rank {
             Some(rank) => {

@@ -77,8 +77,12 @@ fn key_with_ttl_keeps_history_from_passing() {
     assert!(write(&history, HistoryFormat::Edn).contains(r#":f :left-out, :value "expiring""#));
 }
 
-/// Judges steps on one key: `=v` writes v, `+n` is an increment that returns n, and `v` reads v.
 fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
+    recorded(ownership, steps).judge().is_linearizable()
+}
+
+/// Records steps on one key: `=v` writes v, `+n` is an increment that returns n, and `v` reads v.
+fn recorded(ownership: Ownership, steps: &str) -> RecordedHistory {
     let name = "key";
     let mut recorder = HistoryRecorder::new(usize::MAX, ownership);
     for step in steps.split(' ') {
@@ -96,8 +100,7 @@ fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
         };
         record(&mut recorder, name, &action, &answer);
     }
-
-    recorder.history().judge().is_linearizable()
+    recorder.history()
 }
 
 #[test]
@@ -220,4 +223,21 @@ fn unchanged_faults_prolong_no_request() {
     recorder.begin(&key("a"), &put(b"2"), None, Time(2));
     recorder.note_faults(Vec::new(), Time(9));
     assert_eq!(recorder.history().operations[1].end.time, Time(2));
+}
+
+#[test]
+fn stand_ins_keep_the_verdict() {
+    // `7` and `41` are older values, and the session writes a text that looks like a stand-in.
+    let steps = ["=old-value-1", "=42", "+42", "old-value-1", "7", "41", "42"];
+    let mut replaced = 0;
+    for number in 0..steps.len().pow(4) {
+        let chosen = [0, 1, 2, 3].map(|place| steps[number / steps.len().pow(place) % steps.len()]);
+        let mut history = recorded(Ownership::Inherited, &chosen.join(" "));
+        let verdict = history.judge().is_linearizable();
+        replaced += history.replace_older_data();
+        assert_eq!(history.judge().is_linearizable(), verdict, "{chosen:?}");
+        let old = Action::Read(Some(b"7"[..].into()));
+        assert!(history.operations.iter().all(|operation| operation.action != old), "{chosen:?}");
+    }
+    assert!(replaced > 0);
 }

@@ -65,6 +65,7 @@ impl Recorder {
         let is_typed = !is_background && self.command_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
+        self.own_texts.on_request(key, &request.op, is_typed);
         if is_typed {
             self.follow(world, key, replicas);
         } else {
@@ -148,6 +149,14 @@ impl Recorder {
             ) => (acks.iter().map(|node| node.as_str().into()).collect(), None, None),
             Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None),
         };
+        if let Ok(OpReport::Written(write)) = answer {
+            // This is the sum of an increment.
+            self.own_texts.add_value(write.value.as_ref());
+        } else if let Some(value) = value
+            && self.tape.is_typed(op)
+        {
+            self.own_texts.on_typed_read(value);
+        }
         let status = OpStatus::from_result(answer);
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
@@ -223,8 +232,9 @@ impl Recorder {
         {
             let newer_version = Some(missed.write.version);
             let incident = Incident { pool: Pool::Stale, key, victim, newer_version };
+            let is_own = missed.write.value.as_ref().is_none_or(|it| self.own_texts.has_value(it));
             self.mark_operation(world, op, incident, || {
-                let write = describe_write(&missed.write);
+                let write = if is_own { &describe_write(&missed.write) } else { "an older value" };
                 format!("stale read of {short_key}: {write} was already acknowledged")
             });
         } else if let Err(error) = answer {
