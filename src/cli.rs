@@ -36,7 +36,7 @@ use self::shared::{
 };
 use self::sweep::SweepFlags;
 use crate::benchmark;
-use crate::command::{FileAccess, escape, grammar, paths, script_header, suggest, topics, units};
+use crate::command::{FileAccess, grammar, paths, script_header, suggest, topics, units};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
@@ -206,7 +206,7 @@ fn subcommand_hint(unknown: &str, arguments: &[OsString]) -> Option<String> {
         return Some(format!("to show one chapter, run `kvsim demo {unknown}`"));
     }
     if Path::new(unknown).is_file() {
-        let file = escape::word(unknown.as_bytes());
+        let file = paths::for_shell(Path::new(unknown));
         return Some(format!("to run a script, use `kvsim run {file}`"));
     }
 

@@ -59,6 +59,7 @@ pub mod command;
 #[doc(hidden)]
 pub mod engine;
 mod page;
+mod quoting;
 #[doc(hidden)]
 pub mod repl;
 mod server;

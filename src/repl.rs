@@ -89,7 +89,14 @@ pub(crate) struct Repl {
     sourcing: Vec<PathBuf>,
     /// True to omit the closing message.
     is_quiet: bool,
+    /// True for `--ephemeral`: neither the typed lines nor the solved lessons go to disk.
+    is_ephemeral: bool,
+    /// The name of the previous command, if it is one of [`FILE_COMMANDS`] and has failed on data
+    /// that is kept. The next command may rely on it, as `clear` does on `dump`.
+    failed_file_command: Option<&'static str>,
 }
+
+const FILE_COMMANDS: [&str; 4] = ["dump", "load", "save", "source"];
 
 impl Repl {
     /// Parses a line, runs its statements and prints their results. Fails only if these cannot be
@@ -112,6 +119,9 @@ impl Repl {
             }
             if self.console.interrupt.is_set() {
                 return Ok(self.console.stop_at(driver.line()));
+            }
+            if let Some(failed) = self.failed_file_command.take() {
+                return Ok(self.console.abandon_at(driver.line(), failed));
             }
 
             let flow = match self.route(input, driver) {
@@ -162,10 +172,14 @@ impl Repl {
             return Ok(flow);
         }
 
+        let file_command = FILE_COMMANDS.into_iter().find(|name| input.name() == Some(name));
         let outcome = match &mut self.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut *self.session, input, driver)?,
         };
+        if outcome.error.is_some() && self.current().keeps_data() {
+            self.failed_file_command = file_command;
+        }
         if outcome.may_need_transaction_warning() {
             self.note_if_spoiled();
         }
@@ -230,9 +244,17 @@ impl Repl {
         Ok(())
     }
 
+    /// Shares the solved lessons with the user's other sessions.
+    fn remember_solved_lessons(&mut self) {
+        if !self.is_ephemeral {
+            self.solved_lessons = SolvedLessons::for_user();
+        }
+    }
+
     /// Runs a line that a person has typed.
     fn run_typed(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
         self.console.interrupt.set(false);
+        self.failed_file_command = None;
         let flow = self.run_statements(parse_typed(line), driver)?;
 
         // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction. So
@@ -264,6 +286,8 @@ impl Repl {
             trusts_scripts,
             sourcing: Vec::new(),
             is_quiet: options.only_reads,
+            is_ephemeral: options.is_ephemeral,
+            failed_file_command: None,
         }
     }
 
@@ -328,6 +352,7 @@ impl Repl {
             return Ok(flow);
         }
         batch.bail = false;
+        self.failed_file_command = None;
         self.console.finish_clients(&mut *self.session, batch);
         Ok(self.run_line(b"check --history", batch)?)
     }

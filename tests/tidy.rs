@@ -22,6 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["page"],
     &["command"],
     &["engine", "guide"],
+    &["quoting"],
     // kvsim-sim
     &["cluster"],
     &["record"],

@@ -13,6 +13,7 @@ use kvsim_sim::api::{Diagnostic, ErrorCode};
 use super::shared::SharedFlags;
 use super::{Cli, CliCommand, command, help, real};
 use crate::benchmark;
+use crate::command::passwords;
 use crate::command::render::{headline, json};
 use crate::command::wrap::widest;
 use crate::command::{CommandError, Effect, escape, parse, paths, split};
@@ -231,7 +232,7 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
     }
 
     // clap's text is reworded to look like every other error: a code, the problem, and a hint.
-    let text = without_passwords(&error.render().to_string());
+    let text = passwords::hidden(&error.render().to_string());
     let text = match text.strip_prefix("error: ") {
         Some(rest) => {
             headline(&Diagnostic::new(ErrorCode::Usage, rest), io::stderr().is_terminal())
@@ -252,21 +253,6 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
         eprint_line(&line.replacen("  tip: ", "hint: ", 1));
     }
     SessionStatus::WrongArguments
-}
-
-/// Redacts URL credentials, because clap echoes misplaced arguments in its errors.
-fn without_passwords(text: &str) -> String {
-    let mut redacted = String::new();
-    for word in text.split_inclusive(char::is_whitespace) {
-        if let Some((scheme, _)) = word.split_once("://")
-            && let Some((_, host)) = word.rsplit_once('@')
-        {
-            redacted += &format!("{scheme}://***@{host}");
-        } else {
-            redacted += word;
-        }
-    }
-    redacted
 }
 
 /// Drops the fences of Markdown code blocks, and indents the code instead, as far as 80 columns

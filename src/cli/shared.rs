@@ -218,6 +218,7 @@ impl SharedFlags {
                 ..SimulationOptions::new(self.config.clone())
             },
             directory: self.directory(default),
+            is_ephemeral: self.storage.ephemeral.value,
             ignores_environment,
             format,
             bail: self.bail.value,

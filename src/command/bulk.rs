@@ -4,10 +4,14 @@
 //! reads them in batches. A file with no [`FileFormat`] (`None`) has kvsim's native format,
 //! [`lines`].
 
+mod columns;
 mod delimiter;
 mod input;
 mod json_lines;
 mod lines;
+mod load;
+mod quotes;
+mod spool;
 mod table;
 mod window;
 
@@ -15,25 +19,22 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
 use kvsim_core::types::prose::list;
-use kvsim_core::types::{CacheMode, Duration, Level, Value};
+use kvsim_core::types::{CacheMode, Level, Value};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{
     Backend, Error, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned,
     WriteReport, is_client_key,
 };
 
-use self::input::{FileProblem, Input, Pair, Records};
+pub(super) use self::load::Load;
 use self::window::{FailedPut, MAX_BYTES, PutWindow};
-use super::error::{CommandError, keys_loaded};
-use super::files::OpenFn;
-use super::grammar::{FileFormat, FileLayout};
+use super::error::CommandError;
+use super::grammar::FileFormat;
 use super::numbers::counted;
-use super::response::{DumpSize, LoadReport, Milestone, ProgressFn, Response};
-use super::{CommandBackend, escape, files, paths};
+use super::response::{DumpSize, Milestone, ProgressFn, Response};
+use super::{CommandBackend, decoding, escape, files, formula, paths};
 
-/// Records between progress reports in `load`.
-const LINES_PER_REPORT: u64 = 500;
-/// Keys between progress reports in `fill` and `dump`. Smaller runs show no progress bar.
+/// Keys between progress reports. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
 /// The limit of `dump -`, which is held in memory.
 const MAX_PRINTED_BYTES: usize = 1 << 30;
@@ -83,139 +84,25 @@ pub(super) fn fill(
     Ok(Response::Filled { keys, took: puts.took, prefix: String::new() })
 }
 
-/// Puts the records of a file. Stops at the first that cannot be put, so that "n keys" always
-/// means the first n.
-pub(super) fn load(
-    backend: &mut dyn CommandBackend,
-    path: &Path,
-    open_input: OpenFn<'_>,
-    layout: &FileLayout,
-    options: &RequestOptions,
-    progress: ProgressFn<'_>,
-) -> Result<LoadReport, CommandError> {
-    let file_name = shown_name(path);
-    let file_error = |FileProblem { problem, remedy }, keys: u64| {
-        let consequence = match keys {
-            0 => "nothing was loaded".to_owned(),
-            _ => format!("only {}", keys_loaded(keys)),
-        };
-        CommandError::file(&file_name, &problem, &consequence, remedy)
-    };
-    let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
-        path: file_name.clone(),
-        line: number,
-        keys,
-        last_sent,
-        cause,
-    };
-
-    let mut file = open(path, open_input, layout, backend.max_value())
-        .map_err(|problem| file_error(problem, 0))?;
-    let mut puts = PutWindow::default();
-
-    // Start a put for each record, until the file ends, a record is invalid or the user interrupts.
-    let mut last_line = 0;
-    let mut next_report = LINES_PER_REPORT;
-    let end = loop {
-        if backend.must_stop() {
-            break LoadEnd::Stopped;
-        }
-        let (line, Pair { key, value, ttl }) = match file.next() {
-            Ok(Some(record)) => record,
-            Ok(None) => break LoadEnd::Complete,
-            Err(problem) => break LoadEnd::Failed(problem),
-        };
-
-        let options = RequestOptions { ttl: ttl.map(Into::into), ..options.clone() };
-        puts.put(backend, line, &key, &value, &options)
-            .map_err(|failed| put_error(failed, puts.written_keys()))?;
-        last_line = file.input().line_number;
-
-        if puts.acknowledged >= next_report {
-            next_report += LINES_PER_REPORT;
-            progress(Milestone::Loaded {
-                records: puts.acknowledged,
-                read: file.input().bytes_read,
-                size: file.input().size,
-            });
-        }
-    };
-
-    // Wait for the puts in flight even after a problem, so that the count of keys is exact.
-    puts.finish(backend).map_err(|failed| put_error(failed, puts.written_keys()))?;
-    let keys = puts.written_keys();
-    match end {
-        LoadEnd::Complete => {}
-        LoadEnd::Failed(problem) => return Err(file_error(problem, keys)),
-        LoadEnd::Stopped => {
-            let detail = match keys {
-                0 => " before it loaded a key".to_owned(),
-                _ => format!(" after line {last_line} ({})", keys_loaded(keys)),
-            };
-            return Err(CommandError::Stopped { command: "load", detail });
-        }
-    }
-
-    let mut report = LoadReport {
-        keys,
-        lines: puts.acknowledged,
-        ttls: puts.ttls,
-        bytes: file.input().bytes_read,
-        took: puts.took,
-        ..LoadReport::default()
-    };
-    file.describe(&mut report);
-
-    // Rows with the same key have overwritten each other.
-    if report.lines > report.keys {
-        let choice = match layout.format.or(FileFormat::from_path(path)) {
-            None => "column with `--as tsv --key COLUMN`",
-            Some(FileFormat::Csv | FileFormat::Tsv) => "column with `--key`",
-            Some(FileFormat::JsonLines) => "field with `--key`",
-        };
-        report.notes.push(format!("to keep every row, choose a unique {choice}"));
-    }
-    Ok(report)
-}
-
-/// The reason why `load` reads no more records.
-enum LoadEnd {
-    Complete,
-    Stopped,
-    Failed(FileProblem),
-}
-
-/// Opens a file with the reader for its format.
-fn open(
-    path: &Path,
-    open_input: OpenFn<'_>,
-    layout: &FileLayout,
-    max_value: usize,
-) -> Result<Box<dyn Records>, FileProblem> {
-    // The native format escapes a byte as at most four, but JSON as up to six. So double the limit.
-    let max_line = 2 * lines::max_line(max_value);
-    let input = Input::open(path, open_input, max_line)?;
-    Ok(match layout.format.or(FileFormat::from_path(path)) {
-        None => Box::new(lines::LineReader::new(input, max_value)),
-        Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
-        Some(FileFormat::Tsv) => Box::new(table::TableReader::tsv(input, layout)),
-        Some(FileFormat::JsonLines) => Box::new(json_lines::JsonReader::new(input, layout)),
-    })
-}
-
-/// Formats one key for a dump. An error names the part that the format cannot represent.
+/// Formats one key for a dump, and counts its `guarded` cells. An error names the part that the
+/// format cannot represent.
 fn format_record(
     format: Option<FileFormat>,
-    key: &[u8],
+    ReadReport { key, ttl, .. }: &ReadReport,
     value: &[u8],
-    ttl: Option<Duration>,
+    guarded: &mut u64,
 ) -> Result<Vec<u8>, &'static str> {
-    let text = |bytes| str::from_utf8(bytes).map_err(|_| "binary data");
+    const BINARY: &str = "binary data";
+    let text = |bytes| str::from_utf8(bytes).map_err(|_| BINARY);
+    let mut cell = |bytes| -> Result<String, &'static str> {
+        let text = decoding::text(bytes).map_err(|_| BINARY)?;
+        Ok(formula::guarded(text).inspect(|_| *guarded += 1).unwrap_or_else(|| text.to_owned()))
+    };
     Ok(match format {
-        None => lines::format_line(key, value, ttl),
+        None => lines::format_line(key, value, ttl.map(Into::into)),
         Some(_) if ttl.is_some() => return Err("TTL"),
-        Some(FileFormat::Csv) => table::format_row(b',', [text(key)?, text(value)?]),
-        Some(FileFormat::Tsv) => table::format_row(b'\t', [text(key)?, text(value)?]),
+        Some(FileFormat::Csv) => table::format_row(b',', [&cell(key)?, &cell(value)?]),
+        Some(FileFormat::Tsv) => table::format_row(b'\t', [&cell(key)?, &cell(value)?]),
         Some(FileFormat::JsonLines) => json_lines::format_object(text(key)?, text(value)?),
     })
 }
@@ -330,14 +217,14 @@ fn write_lines(
     write(header)?;
 
     let mut size = DumpSize { bytes: header.len() as u64, ..DumpSize::default() };
-    read_keys(backend, &keys, options, progress, |ReadReport { key, value, ttl, .. }| {
-        let Some(value) = value else {
+    read_keys(backend, &keys, options, progress, |read| {
+        let Some(value) = &read.value else {
             size.missing += 1;
             return Ok(());
         };
-        let line = format_record(format, &key, &value, ttl.map(Into::into)).map_err(|what| {
-            let problem =
-                format!("this format cannot hold the {what} of '{}'", escape::abbreviated(&key));
+        let line = format_record(format, &read, value, &mut size.guarded).map_err(|what| {
+            let key = escape::abbreviated(&read.key);
+            let problem = format!("this format cannot hold the {what} of '{key}'");
             CommandError::file(
                 file_name,
                 &problem,
@@ -347,7 +234,7 @@ fn write_lines(
         })?;
         write(&line)?;
         size.keys += 1;
-        if ttl.is_some() {
+        if read.ttl.is_some() {
             size.ttls += 1;
         }
         size.bytes += line.len() as u64;

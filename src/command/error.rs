@@ -9,6 +9,7 @@ use kvsim_sim::api::Error;
 
 use super::Hints;
 use super::numbers::counted;
+use super::passwords;
 use super::settings::Conflict;
 
 /// E401: a line is not a valid command. Nothing was changed.
@@ -371,12 +372,18 @@ impl CommandError {
     /// Describes the error for a user.
     pub fn diagnostic(&self) -> Diagnostic {
         match self {
-            Self::Usage(inner) => inner.diagnostic(),
+            Self::Usage(inner) => {
+                let diagnostic = inner.diagnostic();
+                let message = passwords::hidden(&diagnostic.message);
+                let hint = diagnostic.hint.as_deref().map(passwords::hidden);
+                Diagnostic { message, hint, ..diagnostic }
+            }
             Self::Cluster { error, hint } => {
                 Diagnostic { hint: hint.clone(), ..error.diagnostic() }
             }
             Self::Session(diagnostic) | Self::StoppedPartway(diagnostic) => diagnostic.clone(),
             Self::File { path, problem, consequence, remedy } => {
+                let path = passwords::hidden(path);
                 Diagnostic::new(ErrorCode::File, format!("{path}: {problem}, so {consequence}"))
                     .hint(remedy.to_owned())
             }

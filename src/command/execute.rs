@@ -253,9 +253,9 @@ fn access_in_bulk(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
-        BulkCommand::Load { path, layout, options, .. } => {
-            bulk::load(backend, &path, open_input, &layout, &options, progress)
-                .map(Response::Loaded)
+        BulkCommand::Load { path, layout, options, overwrites } => {
+            let load = bulk::Load { path: &path, layout: &layout, options: &options, overwrites };
+            load.run(backend, open_input, progress).map(Response::Loaded)
         }
         BulkCommand::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
         BulkCommand::Dump { path, format, options } => {

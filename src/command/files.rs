@@ -18,7 +18,7 @@ use kvsim_core::storage::directory::{FORMAT, LOCK};
 use tempfile::NamedTempFile;
 
 use super::paths::is_stream;
-use super::{CommandError, ParsedCommand, escape};
+use super::{CommandError, ParsedCommand, decoding, escape};
 
 /// The files that commands may use. This depends on their source: the user or a script.
 #[derive(Clone, Debug, Default)]
@@ -150,17 +150,6 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     })
 }
 
-/// Strips a UTF-8 byte order mark from `start`. Fails on UTF-16, which Windows PowerShell writes.
-pub(crate) fn strip_byte_order_mark(start: &mut Vec<u8>) -> io::Result<()> {
-    if UTF_16_MARKS.iter().any(|mark| start.starts_with(mark)) {
-        return Err(io::Error::new(ErrorKind::InvalidData, "the file is UTF-16"));
-    }
-    if start.starts_with(BYTE_ORDER_MARK) {
-        start.drain(..BYTE_ORDER_MARK.len());
-    }
-    Ok(())
-}
-
 /// Returns the hint for a file that cannot be read.
 pub(crate) fn read_hint(error: &io::Error) -> &'static str {
     match error.kind() {
@@ -170,7 +159,7 @@ pub(crate) fn read_hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// Reads a whole file as text. Fails if it is larger than 16 MiB.
+/// Reads a whole file as text whose lines end in LF. Fails if it is larger than 16 MiB.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     read_text_from(open(path)?)
 }
@@ -184,9 +173,14 @@ pub(super) fn read_text_from(reader: impl Read) -> io::Result<String> {
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("the file is larger than {MAX_TEXT_MIB} MiB")));
     }
-    strip_byte_order_mark(&mut bytes)?;
-    String::from_utf8(bytes)
-        .map_err(|_| io::Error::new(ErrorKind::InvalidData, "the file is not UTF-8"))
+
+    let mut text = String::new();
+    for (number, line) in (1..).zip(decoding::script_lines(decoding::decoded(&bytes[..])?)) {
+        let line = line.map_err(|error| decoding::on_line(number, error))?;
+        text.push_str(decoding::text(&line)?);
+        text.push('\n');
+    }
+    Ok(text)
 }
 
 /// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and
@@ -288,8 +282,6 @@ fn has_hidden_flag(_: &Path) -> bool {
     false
 }
 
-pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-pub(super) const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 const ONLY_VISIBLE_FILES: &str =
     "a script may read only visible files below its own directory and the working directory";
 const ONLY_NEW_FILES: &str = "a script may not overwrite a file";

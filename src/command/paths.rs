@@ -3,6 +3,7 @@
 use std::path::{self, Path, PathBuf};
 
 use super::escape;
+use crate::quoting::shell_word;
 
 /// Returns true for `-`: standard input for `load` and `kvsim run`, and standard output for `dump`.
 /// Other commands refuse it.
@@ -34,6 +35,13 @@ pub(crate) fn named_by(value: &str) -> Option<PathBuf> {
 /// Returns a path as errors show it: escaped, and truncated if it is long.
 pub(crate) fn file_name(path: &Path) -> String {
     escape::abbreviated(path.as_os_str().as_encoded_bytes())
+}
+
+/// Returns a path as one word of a command that a hint offers for the shell.
+pub(crate) fn for_shell(path: &Path) -> String {
+    // A leading hyphen would make it a flag.
+    let name = path.to_string_lossy();
+    shell_word(&if name.starts_with('-') { format!("./{name}") } else { name.into_owned() })
 }
 
 /// The prefix of a value that names a file: `latency file:PATH`.

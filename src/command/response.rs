@@ -431,6 +431,9 @@ pub struct DumpSize {
     pub ttls: u64,
     /// The number of keys that the scan listed, but that had no value when they were read.
     pub missing: u64,
+    /// The number of cells that gained an apostrophe, so that no spreadsheet runs them.
+    #[serde(skip)]
+    pub guarded: u64,
     /// The bytes of all lines.
     #[serde(skip)]
     pub bytes: u64,
@@ -443,24 +446,17 @@ pub struct LoadReport {
     pub keys: u64,
     /// The number of records.
     pub lines: u64,
-    /// The number of records that have a TTL.
+    /// The number of keys that have a TTL.
     pub ttls: u64,
     /// The size of the file.
     #[serde(skip)]
     pub bytes: u64,
-    /// True if the file was written on Windows, and its byte order mark and carriage returns were
-    /// left out.
-    #[serde(skip)]
-    pub is_cleaned: bool,
     /// Notes on how the file was parsed.
     #[serde(skip)]
     pub notes: Vec<String>,
     /// The total duration of the puts.
     #[serde(rename = "virtual_us")]
     pub took: Duration,
-    /// The number of values that end in a carriage return, because the file mixes its line ends.
-    #[serde(skip)]
-    pub kept_returns: u64,
 }
 
 impl Response {
@@ -601,9 +597,10 @@ pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone);
 /// The progress of a long command.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
-    /// A `load` has stored `records`, and has `read` part of `size` bytes. The size is 0 if
-    /// unknown.
-    Loaded { records: u64, read: u64, size: u64 },
+    /// The bytes that `load` has parsed, and the total, which is 0 if unknown.
+    Parsed(u64, u64),
+    /// The keys that `load` has stored, and the total.
+    Loaded(u64, u64),
     /// The keys that `fill` has written, and the total.
     Filled(u64, u64),
     /// The keys that `dump` has read, and the total.
@@ -612,7 +609,7 @@ pub enum Milestone {
     Percent(u8),
     /// The finished runs of a sweep, and the total.
     Ran(u64, u64),
-    /// The keys that `check` has read back, and the total.
+    /// The keys that `check` has read back or `load` has compared, and the total.
     Checked(u64, u64),
     /// The virtual time that `advance` or `goto` has covered, and the total.
     Advanced(Duration, Duration),

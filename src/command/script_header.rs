@@ -4,13 +4,13 @@
 //! It takes every [setting](super::settings), and nothing else: only the user can choose the data
 //! directory.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufReader, Read};
 use std::path::Path;
 
 use kvsim_core::types::prose::list;
 
 use super::settings::{self, Overrides, SETTINGS};
-use super::{FileAccess, escape, latency};
+use super::{FileAccess, decoding, directive, escape, latency};
 
 /// Reads the header of the script at `path`.
 ///
@@ -23,15 +23,15 @@ pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<Overrides, S
     let Ok(file) = std::fs::File::open(path) else { return Ok(Overrides::default()) };
 
     // Search the comments at the start of the script.
-    let reader = BufReader::new(file.take(MAX_HEADER));
-    for line in reader.split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line);
-        // Some editors begin a file with a byte order mark.
-        let line = line.trim_start_matches('\u{feff}');
-        if let Some(flags) = line.strip_prefix("# with:") {
+    let Ok(reader) = decoding::decoded(BufReader::new(file.take(MAX_HEADER))) else {
+        return Ok(Overrides::default());
+    };
+    for line in decoding::script_lines(reader).map_while(Result::ok) {
+        let line = String::from_utf8_lossy(line.trim_ascii());
+        if let Some(flags) = directive::text_after("# with:", &line) {
             return read(flags, access);
         }
-        if !line.starts_with('#') && !line.trim().is_empty() {
+        if !line.starts_with('#') && !line.is_empty() {
             break;
         }
     }

@@ -121,7 +121,15 @@ pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
 
 /// Returns true if `line` ends inside quotes, so that a prompt should read another line.
 pub fn is_open(line: &[u8]) -> bool {
-    matches!(statements(line), Err(UsageError::UnclosedQuote { .. }))
+    open_quote(line).is_some()
+}
+
+/// Returns the quote that is still open at the end of `line`.
+pub(super) fn open_quote(line: &[u8]) -> Option<u8> {
+    match statements(line) {
+        Err(UsageError::UnclosedQuote { quote }) => u8::try_from(quote).ok(),
+        _ => None,
+    }
 }
 
 /// Returns the first word of each statement, with its position in `line`. The line may be

@@ -47,6 +47,7 @@ use super::read_back::{self, ReadBack};
 use super::room::{Demand, Permit, Room};
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl, kvsim};
+use crate::quoting::shell_word;
 
 /// Cluster settings. `None` selects the engine's default.
 #[derive(Clone, Debug, Default)]
@@ -76,9 +77,8 @@ pub enum PutMode {
     Plain,
     /// For `fill`: the keys get the [session's prefix](EngineCluster::prefix).
     Scratch,
-    /// For `load`: overwriting a different value is an error, unless the same command has `created`
-    /// the key.
-    KeepExisting { created: BTreeSet<Key> },
+    /// For `load`: replacing a different value is an error, even if it came after the check.
+    KeepExisting,
 }
 
 /// A real cluster, with the history of the requests sent to it.
@@ -197,6 +197,7 @@ impl EngineCluster {
     pub(crate) fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
+            let (url, prefix) = (shell_word(&url), shell_word(prefix));
             let hint = format!(
                 "once the cluster is available, run `kvsim --connect {url} --remove-prefix \
                  {prefix}` with the same login"
@@ -877,7 +878,7 @@ impl EngineCluster {
         let request = Request {
             via,
             ttl: options.ttl.map(Into::into),
-            only_if_absent: self.must_keep(key),
+            only_if_absent: self.must_keep(),
             cache: options.cache,
             ..Request::new(key, action, options.level.unwrap_or(default_level))
         };

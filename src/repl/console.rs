@@ -184,6 +184,14 @@ impl Console {
         Flow::Interrupted
     }
 
+    /// Reports that a script or a line ends here, because the command `failed` has failed.
+    pub fn abandon_at(&mut self, line: Option<u64>, failed: &str) -> Flow {
+        let whole = if line.is_some() { "script" } else { "line" };
+        self.output
+            .notice(&format!("Skipped the rest of the {whole}, because `{failed}` has failed."));
+        Flow::Abandoned
+    }
+
     /// Handles the commands that concern the console, and passes all others to the session.
     fn execute(
         &mut self,

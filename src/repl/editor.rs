@@ -47,8 +47,12 @@ pub struct LineEditor {
 }
 
 impl LineEditor {
-    /// Returns the editor of the prompt, with the history of earlier sessions.
-    pub fn for_prompt(has_color: bool, interrupt: CtrlC) -> rustyline::Result<LineEditor> {
+    /// Returns the editor of the prompt, with the history of earlier sessions in `history_file`.
+    pub fn for_prompt(
+        has_color: bool,
+        history_file: Option<PathBuf>,
+        interrupt: CtrlC,
+    ) -> rustyline::Result<LineEditor> {
         let config = Config::builder()
             .max_history_size(HISTORY_LINES)?
             .history_ignore_space(true)
@@ -56,7 +60,6 @@ impl LineEditor {
             .color_mode(if has_color { ColorMode::Enabled } else { ColorMode::Disabled })
             .build();
         let mut editor = Editor::with_config(config.clone())?;
-        let history_file = state_file("history");
         if let Some(path) = &history_file {
             // The prompt works without its history too. The first line that cannot be saved reports
             // the problem.

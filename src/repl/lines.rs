@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{iter, thread};
 
+use crate::command::decoding::{self, script_line};
 use crate::command::error::lines_are;
 use crate::command::paths::file_name;
-use crate::command::split::MAX_LINE;
 use crate::command::{CommandError, FileAccess, files};
 
 /// The source of a session's lines.
@@ -71,11 +71,10 @@ impl Script {
     /// Reads the text of `-c`, which is trusted because it comes from the user.
     fn from_text(text: &str) -> Script {
         let is_trusted = true;
-        let input = lines(Cursor::new(text.to_owned())).map(nonblocking_line);
         Script {
             name: "-c".to_owned(),
             access: FileAccess::for_script(None, is_trusted),
-            input: without_byte_order_mark(Box::new(input)),
+            input: numbered(available_lines(Cursor::new(text.to_owned()))),
             waker: None,
         }
     }
@@ -84,9 +83,10 @@ impl Script {
         // Another thread reads, since a blocked read would not notice Ctrl-C.
         let (sender, receiver) = sync_channel(BATCHES_AHEAD);
         let waker = sender.clone();
-        let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
         // The waker keeps the channel open, so the end of the input needs a message of its own.
-        thread::spawn(move || input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines)));
+        thread::spawn(move || {
+            decoded_batches(io::stdin()).chain([Vec::new()]).try_for_each(|it| sender.send(it))
+        });
         let batches = receiver.into_iter().take_while(|batch| !batch.is_empty());
 
         // Piped input is untrusted, but terminal input comes from the user.
@@ -94,7 +94,7 @@ impl Script {
         Script {
             name: "standard input".to_owned(),
             access: FileAccess::for_script(None, is_trusted || is_typed),
-            input: without_byte_order_mark(Box::new(batches.flat_map(script_lines))),
+            input: numbered(Box::new(batches.flat_map(script_lines))),
             waker: Some(waker),
         }
     }
@@ -106,12 +106,12 @@ impl Script {
 
         let is_regular = file.metadata().is_ok_and(|metadata| metadata.is_file());
         let input: ScriptLines = if is_regular {
-            Box::new(lines(BufReader::new(file)).map(nonblocking_line))
+            available_lines(BufReader::new(file))
         } else {
             // Reads from a pipe or device may block.
-            Box::new(batches(BufReader::with_capacity(BATCH_BYTES, file)).flat_map(script_lines))
+            Box::new(decoded_batches(file).flat_map(script_lines))
         };
-        Ok(Script { name, access, input: without_byte_order_mark(input), waker: None })
+        Ok(Script { name, access, input: numbered(input), waker: None })
     }
 }
 
@@ -121,55 +121,40 @@ pub fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandError {
     CommandError::file(name, &error.to_string(), changed, files::read_hint(error))
 }
 
-/// Returns the lines of `reader`. A line that is too long is cut one byte after the limit, so the
-/// parser refuses it.
-fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    iter::from_fn(move || read_line(&mut reader).transpose())
+/// Returns the lines of `-c` or of a regular file, where reading the next line never blocks.
+fn available_lines(reader: impl BufRead + 'static) -> ScriptLines {
+    let with_next = |bytes| ScriptLine { bytes, has_next: true };
+    match decoding::decoded(reader) {
+        Ok(text) => Box::new(decoding::script_lines(text).map(move |line| line.map(with_next))),
+        Err(error) => Box::new(iter::once(Err(error))),
+    }
 }
 
-/// Reads one of the [`lines`], or returns `None` at the end of the input.
-fn read_line(reader: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
-    let mut line = Vec::new();
-    let count = reader.by_ref().take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line)?;
-    if count == 0 {
-        return Ok(None);
+/// Returns the [`batches`] of a pipe. Waits for its first bytes, which may be a byte order mark.
+fn decoded_batches(pipe: impl Read + 'static) -> Box<dyn Iterator<Item = NextLines>> {
+    match decoding::decoded(BufReader::with_capacity(BATCH_BYTES, pipe)) {
+        Ok(text) => Box::new(batches(BufReader::with_capacity(BATCH_BYTES, text))),
+        Err(error) => Box::new(iter::once(vec![Err(error)])),
     }
-
-    if line.ends_with(b"\n") {
-        line.pop();
-    } else if count > MAX_LINE {
-        // The rest of the line must not run as a command of its own.
-        let skipped = reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')?;
-        // A device such as /dev/zero never ends its line.
-        if skipped == MAX_SKIPPED {
-            return Err(io::Error::other("a line is too long"));
-        }
-    }
-    Ok(Some(line))
 }
 
 /// Batches the available lines, because a thread wakeup per line costs more than a put.
 fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> {
     iter::from_fn(move || {
         // Wait for one line. Then add the complete lines in the buffer, which need no wait.
-        let mut batch = vec![read_line(&mut reader).transpose()?];
+        let mut batch = vec![script_line(&mut reader).transpose()?];
         if let Some(last_newline) = reader.buffer().iter().rposition(|byte| *byte == b'\n') {
-            batch.extend(lines(&reader.buffer()[..=last_newline]));
+            batch.extend(decoding::script_lines(&reader.buffer()[..=last_newline]));
             reader.consume(last_newline + 1);
         }
         Some(batch)
     })
 }
 
-/// Strips a leading byte order mark. The first line fails if the file is UTF-16.
-fn without_byte_order_mark(lines: ScriptLines) -> ScriptLines {
-    Box::new(lines.enumerate().map(|(index, line)| {
-        let mut line = line?;
-        if index == 0 {
-            files::strip_byte_order_mark(&mut line.bytes)?;
-        }
-        Ok(line)
-    }))
+/// Adds its number to the error about a line that is not text.
+fn numbered(lines: ScriptLines) -> ScriptLines {
+    let lines = (1..).zip(lines);
+    Box::new(lines.map(|(number, line)| line.map_err(|error| decoding::on_line(number, error))))
 }
 
 /// Returns the lines of a batch. Only the last one may be followed by a wait.
@@ -180,14 +165,7 @@ fn script_lines(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptLine>
         .map(move |(number, line)| line.map(|bytes| ScriptLine { bytes, has_next: number < count }))
 }
 
-/// Wraps a line of `-c` or of a regular file, where reading the next line never blocks.
-fn nonblocking_line(line: io::Result<Vec<u8>>) -> io::Result<ScriptLine> {
-    line.map(|bytes| ScriptLine { bytes, has_next: true })
-}
-
-/// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
-const MAX_SKIPPED: usize = 4 * MAX_LINE;
-/// The read-ahead limit. A batch holds at most [`MAX_LINE`] plus [`BATCH_BYTES`] bytes.
+/// The read-ahead limit. A batch holds at most one longest line plus [`BATCH_BYTES`] bytes.
 const BATCHES_AHEAD: usize = 1;
 /// The capacity of a pipe on Linux.
 const BATCH_BYTES: usize = 64 << 10;

@@ -14,6 +14,8 @@ pub struct SessionOptions {
     pub simulation: SimulationOptions,
     /// The data directory; `None` keeps the data in memory.
     pub directory: Option<PathBuf>,
+    /// `--ephemeral`: the session leaves nothing on disk, not even its history.
+    pub is_ephemeral: bool,
     /// True if `KVSIM_DATA_DIR` is set, but does not apply because the session is a script.
     pub ignores_environment: bool,
     /// Text or JSON.

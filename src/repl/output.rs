@@ -308,17 +308,18 @@ impl Printer {
             return;
         }
         let (done, total, text) = match milestone {
-            Milestone::Loaded { records, .. } if self.format == OutputFormat::Json => {
+            Milestone::Loaded(records, _) if self.format == OutputFormat::Json => {
                 let object =
                     serde_json::json!({ "command": "load", "done": false, "lines": records });
                 // A closed stream for notes does not end the session.
                 let _ = self.notes.write_all(format!("{object}\n").as_bytes());
                 return;
             }
-            Milestone::Loaded { read, size, .. } => {
+            Milestone::Parsed(read, size) => {
                 (read, size, format!("{} of {}", bytes(read), bytes(size)))
             }
             Milestone::Filled(done, total)
+            | Milestone::Loaded(done, total)
             | Milestone::Dumped(done, total)
             | Milestone::Ran(done, total)
             | Milestone::Checked(done, total) => {

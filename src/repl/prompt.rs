@@ -15,8 +15,7 @@ use kvsim_core::types::{Duration, ErrorCode};
 use rustyline::error::ReadlineError;
 
 use super::driver::Driver;
-use super::editor::{LineEditor, PROMPT, typed_in};
-use super::lessons::SolvedLessons;
+use super::editor::{LineEditor, PROMPT, state_file, typed_in};
 use super::{Flow, Printer, Repl, ReplError, SessionStatus, signal};
 use crate::command::CommandResult;
 use crate::session::input::LostStep;
@@ -28,10 +27,11 @@ const NOT_UTF8: &str =
 /// Runs lines until `exit`, Ctrl-D or a hangup. Failed commands do not affect the exit status.
 pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     signal::install(&repl.console.interrupt, None);
-    let editor =
-        LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
+    let history_file = if repl.is_ephemeral { None } else { state_file("history") };
+    let has_color = repl.console.output.style().color;
+    let editor = LineEditor::for_prompt(has_color, history_file, repl.console.interrupt.clone())?;
     let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };
-    repl.solved_lessons = SolvedLessons::for_user();
+    repl.remember_solved_lessons();
 
     while let Some(line) = prompt.read(repl)? {
         prompt.shows_tips = repl.lesson.is_none();

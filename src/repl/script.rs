@@ -15,10 +15,10 @@ use super::lessons::Staging;
 use super::lines::{Script, unreadable};
 use super::{Flow, Printer, Repl, SessionStatus, lessons};
 use crate::command::grammar::SessionCommand;
-use crate::command::script_header;
 use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
+use crate::command::{directive, paths, script_header};
 use crate::session::save;
 
 /// The driver of the top-level script. It counts the failures that determine the exit code.
@@ -101,6 +101,7 @@ impl Driver for Batch {
 /// Runs `source FILE` for the driver `outer`. An `exit` in the file ends only the file.
 pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
     let script = Script::open(path, repl.trusts_scripts)?;
+    let for_shell = paths::for_shell(path);
     // Canonicalise the path to detect cycles through aliases.
     let path = save::resolved(path);
     let name = &script.name;
@@ -120,7 +121,7 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
         && !header.is_empty()
     {
         repl.console.output.note(&format!(
-            "`source` runs on this cluster; use `kvsim run {name}` to apply the `# with:` line"
+            "`source` runs on this cluster; use `kvsim run {for_shell}` to apply the `# with:` line"
         ));
     }
 
@@ -172,7 +173,8 @@ fn run_lines(
             comments.narrate(repl, &access);
         }
 
-        if text.starts_with(b"# chapter:") {
+        if is_comment_or_blank && directive::count("# chapter:", &String::from_utf8_lossy(text)) > 0
+        {
             chapters += 1;
             if chapters == 2 {
                 repl.console.output.note(
@@ -222,6 +224,7 @@ impl Comments {
         let text = mem::take(&mut self.text);
         let Some(simulation) = repl.current().simulation() else { return };
 
+        let has_directive = |mark| directive::count(mark, &text) > 0;
         match lessons::read_part(&text, self.first_line, "", access, &mut self.staging) {
             Ok(chapters) => {
                 for chapter in chapters {
@@ -233,7 +236,7 @@ impl Comments {
                     }
                 }
             }
-            Err(problem) if text.contains("# scene:") || text.contains("# headline:") => {
+            Err(problem) if has_directive("# scene:") || has_directive("# headline:") => {
                 repl.console.output.note(&problem);
             }
             // An ordinary comment may resemble another mark, such as `# hint:`, by chance.

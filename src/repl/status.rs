@@ -15,6 +15,8 @@ pub enum Flow {
     Exit,
     /// Ctrl-C: the rest of the line or of the script is not run.
     Interrupted,
+    /// A command on a file has failed, so the rest of the line or of the script is not run.
+    Abandoned,
 }
 
 impl Flow {

@@ -19,7 +19,7 @@ use tempfile::TempPath;
 
 use super::complete::{self, KnownNames};
 use super::driver::{Driver, USE_TERMINAL, not_here};
-use super::lessons::{self, Lesson, SolvedLessons, read_chapters};
+use super::lessons::{self, Lesson, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
@@ -83,7 +83,7 @@ fn serve(
     // From here on the page shows the responses, which it takes from the recording.
     repl.console.set_output(Printer::silent());
     repl.console.has_page = true;
-    repl.solved_lessons = SolvedLessons::for_user();
+    repl.remember_solved_lessons();
     let mut panel = Panel::default();
     if let LineSource::Text(line) = input
         && line == OPENING

@@ -9,8 +9,6 @@
 mod demand;
 mod reports;
 
-use std::collections::BTreeSet;
-
 pub use self::reports::{EngineRun, comparison, opening, removed_keys};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{
@@ -215,7 +213,7 @@ fn run_plain(
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
         Command::Bulk(BulkCommand::Load { overwrites: false, .. }) => {
-            cluster.put_mode = PutMode::KeepExisting { created: BTreeSet::new() }
+            cluster.put_mode = PutMode::KeepExisting
         }
         _ => {}
     }

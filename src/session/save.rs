@@ -115,8 +115,7 @@ impl SaveTarget {
     }
 
     pub fn write_script(&self, script: SavedScript) -> Result<Response, CommandError> {
-        let name = escape::word(self.path.as_os_str().as_encoded_bytes());
-        let hint = format!("Run `kvsim run {name}` to replay it.");
+        let hint = format!("Run `kvsim run {}` to replay it.", for_shell(&self.path));
         self.write_text(&script.text, &hint, script.caveats)
     }
 

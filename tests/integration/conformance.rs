@@ -268,7 +268,8 @@ fn assert_expired_key_is_absent(backend: &mut dyn CommandBackend) {
 fn assert_dump_keeps_ttl(backend: &mut dyn CommandBackend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
-    let (dump, load) = (format!("dump '{}'", file.display()), format!("load '{}'", file.display()));
+    let (dump, load) =
+        (format!("dump '{}'", file.display()), format!("load '{}' --overwrite", file.display()));
     let lease = r#"put lease "\xff\r\n" --ttl 10h"#;
     for line in [lease, "put kept 1", &dump, "put lease 2", "put kept 2 --ttl 1h", &load] {
         run(backend, line).unwrap();

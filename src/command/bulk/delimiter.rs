@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::input::{FileProblem, Input};
+use super::quotes::Place;
 use crate::command::grammar::Delimiter;
 
 /// Returns the `given` delimiter, or else the file's own. Leaves `input` before the first row.
@@ -16,7 +17,7 @@ pub fn choose(input: &mut Input, given: Option<Delimiter>) -> Result<Delimiter, 
     let first_row = sample.next_row()?;
 
     // Files meant for Excel may name their delimiter on a line that is not a row.
-    if let Some(declared) = declared_by(sample.input.text()) {
+    if let Some(declared) = declared_by(sample.input.line.as_slice()) {
         input.line.clear();
         return Ok(given.unwrap_or(declared));
     }
@@ -83,7 +84,7 @@ impl Sample<'_> {
         let mut scanner = RowScanner::default();
         while self.bytes.len() <= self.input.max_line && self.input.advance()? {
             self.bytes.extend_from_slice(&self.input.line);
-            scanner.scan(self.input.text());
+            scanner.scan(self.input.line.as_slice());
             if scanner.place != Place::Quoted && !self.input.is_blank() {
                 return Ok(Some(scanner.into_counts()));
             }
@@ -105,32 +106,16 @@ struct RowScanner {
     after_first_cell: Option<Delimiter>,
 }
 
-/// A position within a cell.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Place {
-    #[default]
-    Start,
-    /// A quote is ordinary text here, as in `27" wide`.
-    Unquoted,
-    Quoted,
-    /// After a quote that either closes the cell, or is the first of a doubled quote.
-    AfterQuote,
-}
-
 impl RowScanner {
     fn scan(&mut self, line: &[u8]) {
         for &byte in line {
             let delimiter = Delimiter::ALL.into_iter().find(|delimiter| delimiter.byte() == byte);
-            self.place = match (self.place, byte, delimiter) {
-                (Place::Quoted, b'"', _) => Place::AfterQuote,
-                (Place::Quoted, ..) | (Place::Start | Place::AfterQuote, b'"', _) => Place::Quoted,
-                (.., Some(delimiter)) => {
-                    self.count(delimiter);
-                    Place::Start
-                }
-                (_, b'\n', _) => Place::Start,
-                _ => Place::Unquoted,
-            };
+            if let Some(delimiter) = delimiter
+                && self.place != Place::Quoted
+            {
+                self.count(delimiter);
+            }
+            self.place = self.place.after(byte, delimiter.is_some());
         }
     }
 

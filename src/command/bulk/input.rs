@@ -6,23 +6,40 @@ use std::path::Path;
 
 use kvsim_core::types::Duration;
 
-use crate::command::files::{self, BYTE_ORDER_MARK, InputFile, OpenFn, UTF_16_MARKS};
-use crate::command::response::LoadReport;
+use crate::command::decoding;
+use crate::command::files::{self, InputFile, OpenFn};
 
-/// Reads the records of one file format from an [`Input`]. A record may span several lines.
-pub trait Records {
-    /// Returns the next record with the line on which it begins, or `None` at the end of the file.
-    fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem>;
+/// Reads the rows of one file format from an [`Input`]. A row may span several lines.
+pub trait Rows {
+    /// Returns the next row, or `None` at the end of the file. After an error, the rest of the file
+    /// cannot be read.
+    fn next(&mut self) -> Result<Option<Row>, FileProblem>;
 
     /// Returns the input, which knows how much of the file has been read.
     fn input(&self) -> &Input;
 
-    /// Adds notes on how the file was parsed.
-    fn describe(&self, report: &mut LoadReport);
+    /// Returns notes on how the file was parsed.
+    fn notes(&self) -> Vec<String>;
+}
+
+pub enum Row {
+    Pair(Pair),
+    /// An empty row, or the header. It is returned so that Ctrl-C can stop endless empty lines.
+    Skipped,
+    /// A row that cannot be loaded. The next one can still be read.
+    Bad(FileProblem),
+}
+
+impl From<Result<Pair, FileProblem>> for Row {
+    fn from(parsed: Result<Pair, FileProblem>) -> Row {
+        parsed.map_or_else(Row::Bad, Row::Pair)
+    }
 }
 
 /// A key, its value and its remaining TTL.
 pub struct Pair {
+    /// The line on which its row begins.
+    pub line: u64,
     pub key: Vec<u8>,
     pub value: Vec<u8>,
     pub ttl: Option<Duration>,
@@ -35,15 +52,24 @@ pub struct FileProblem {
     pub remedy: &'static str,
 }
 
+impl From<io::Error> for FileProblem {
+    fn from(error: io::Error) -> FileProblem {
+        FileProblem { problem: error.to_string(), remedy: files::read_hint(&error) }
+    }
+}
+
 /// A file or standard input. Holds one line in memory at a time.
 pub struct Input {
     reader: Box<dyn BufRead>,
     /// The maximum length of a line, in bytes.
     pub max_line: usize,
+    /// True if only LF ends a line, and a CR is data.
+    pub keeps_returns: bool,
     /// The current line, with its line end.
     pub line: Vec<u8>,
     /// The number of the current line, from 1.
     pub line_number: u64,
+    /// The size of the lines so far, once decoded.
     pub bytes_read: u64,
     /// The size of the file, or 0 if that is unknown.
     pub size: u64,
@@ -55,47 +81,57 @@ impl Input {
         open_input: OpenFn<'_>,
         max_line: usize,
     ) -> Result<Input, FileProblem> {
-        let InputFile { reader, size } = open_input(path).map_err(|error| unreadable(&error))?;
-        Ok(Input { reader, max_line, line: Vec::new(), line_number: 0, bytes_read: 0, size })
+        let InputFile { reader, size } = open_input(path)?;
+        check_size(size)?;
+        Ok(Input {
+            reader: decoding::decoded(reader)?,
+            max_line,
+            keeps_returns: false,
+            line: Vec::new(),
+            line_number: 0,
+            bytes_read: 0,
+            size,
+        })
     }
 
     /// Reads the next line. Returns false at the end of the file.
     pub fn advance(&mut self) -> Result<bool, FileProblem> {
         self.line.clear();
+        let number = self.line_number + 1;
         // Without a limit, a file without line ends would be read into memory whole.
-        let mut limited = self.reader.by_ref().take(self.max_line as u64 + 1);
-        let read = limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))?;
-        if read == 0 {
+        while decoding::read_line(&mut self.reader, self.max_line + 1, &mut self.line)
+            .map_err(|error| decoding::on_line(number, error))?
+        {
+            if !(self.keeps_returns && self.line.ends_with(b"\r")) {
+                break;
+            }
+        }
+        if self.line.is_empty() {
             return Ok(false);
         }
         self.bytes_read += self.line.len() as u64;
-        self.line_number += 1;
+        self.line_number = number;
+        check_size(self.bytes_read)?;
 
-        if self.line_number == 1 && self.line.starts_with(ZIP_MARK) {
+        if number == 1 && self.line.starts_with(ZIP_MARK) {
             let problem = "the file is a ZIP archive (such as .xlsx)".to_owned();
             return Err(FileProblem { problem, remedy: "save it as CSV and load it again" });
         }
-        if self.line_number == 1 && is_utf_16(&self.line) {
-            let problem = "the file is UTF-16".to_owned();
-            return Err(FileProblem { problem, remedy: SAVE_AS_UTF_8 });
-        }
         if self.line.len() > self.max_line {
-            return Err(bad_line(self.line_number, TOO_LONG));
+            return Err(too_long(number));
         }
         Ok(true)
     }
 
-    /// Returns the current line, without the file's byte order mark.
-    pub fn text(&self) -> &[u8] {
-        match self.line.strip_prefix(BYTE_ORDER_MARK) {
-            Some(rest) if self.line_number == 1 => rest,
-            _ => &self.line,
-        }
+    /// Returns the current line as text.
+    pub fn text(&self) -> Result<&str, FileProblem> {
+        Ok(decoding::text(&self.line)
+            .map_err(|error| decoding::on_line(self.line_number, error))?)
     }
 
-    /// Returns true if the current line has only a line end. The CSV parser skips such lines.
+    /// Returns true if the current line has only white space.
     pub fn is_blank(&self) -> bool {
-        self.text().iter().all(|byte| matches!(byte, b'\r' | b'\n'))
+        self.line.trim_ascii().is_empty()
     }
 
     /// Returns to the start of the file, given all the `bytes` that have been read. A pipe cannot
@@ -109,29 +145,26 @@ impl Input {
     }
 }
 
+fn check_size(bytes: u64) -> Result<(), FileProblem> {
+    if bytes <= MAX_FILE_GIB << 30 {
+        return Ok(());
+    }
+    let problem = format!("it is larger than {MAX_FILE_GIB} GiB");
+    Err(FileProblem { problem, remedy: "split it, and load each part" })
+}
+
 pub fn bad_line(number: u64, what: &str) -> FileProblem {
     let problem = format!("line {number} {what}");
     FileProblem { problem, remedy: "fix the line and load the file again" }
 }
 
-fn unreadable(error: &io::Error) -> FileProblem {
-    FileProblem { problem: error.to_string(), remedy: files::read_hint(error) }
-}
-
-/// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other
-/// byte.
-pub fn is_utf_16(line: &[u8]) -> bool {
-    if UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) {
-        return true;
-    }
-
-    // UTF-16 pairs each ASCII character with a zero. The shortest record is a one-letter key and a
-    // tab, of two bytes each, and the byte `\n` at which the line was cut.
-    let has_zeros_from = |start: usize| line.iter().skip(start).step_by(2).all(|byte| *byte == 0);
-    line.len() >= 5 && (has_zeros_from(0) || has_zeros_from(1))
+/// Returns the problem of a row that cannot hold a value within the limit.
+pub fn too_long(number: u64) -> FileProblem {
+    let problem = format!("line {number} is too long for a key and a value");
+    FileProblem { problem, remedy: "fix the line, or raise `--max-value` (up to 16MiB)" }
 }
 
 /// The first bytes of a ZIP archive.
 pub const ZIP_MARK: &[u8] = b"PK\x03\x04";
-pub const TOO_LONG: &str = "is too long for a key and a value";
-pub const SAVE_AS_UTF_8: &str = "save it as UTF-8 and load it again";
+/// The limit of a file or a pipe, whose rows wait in a temporary file until all are checked.
+const MAX_FILE_GIB: u64 = 4;

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use super::input::{FileProblem, Input, Pair, Records, bad_line};
+use super::input::{FileProblem, Input, Pair, Row, Rows, bad_line};
 use crate::command::escape;
-use crate::command::files::BYTE_ORDER_MARK;
 use crate::command::grammar::FileLayout;
-use crate::command::response::LoadReport;
 
 pub struct JsonReader {
     input: Input,
@@ -32,14 +30,15 @@ impl JsonReader {
         JsonReader { input, key_field, value_field }
     }
 
-    fn parse(&self, line: &[u8]) -> Result<Pair, FileProblem> {
-        let object: Object = serde_json::from_slice(line).map_err(|_| self.invalid_json())?;
+    fn parse(&self) -> Result<Pair, FileProblem> {
+        let line = self.input.text()?.trim_ascii();
+        let object: Object = serde_json::from_str(line).map_err(|_| self.invalid_json())?;
         let key = self.text_of(&object, &self.key_field)?;
         let value = match &self.value_field {
             Some(name) => self.text_of(&object, name)?,
             None => line.into(),
         };
-        Ok(Pair { key, value, ttl: None })
+        Ok(Pair { line: self.input.line_number, key, value, ttl: None })
     }
 
     /// Returns the field `name`: a string without its quotes, and any other value as it is written.
@@ -71,29 +70,25 @@ impl JsonReader {
     }
 }
 
-impl Records for JsonReader {
-    fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem> {
-        while self.input.advance()? {
-            let line = &self.input.line;
-            let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii();
-            if !line.is_empty() {
-                return Ok(Some((self.input.line_number, self.parse(line)?)));
-            }
+impl Rows for JsonReader {
+    fn next(&mut self) -> Result<Option<Row>, FileProblem> {
+        if !self.input.advance()? {
+            return Ok(None);
         }
-        Ok(None)
+        Ok(Some(if self.input.is_blank() { Row::Skipped } else { self.parse().into() }))
     }
 
     fn input(&self) -> &Input {
         &self.input
     }
 
-    fn describe(&self, report: &mut LoadReport) {
+    fn notes(&self) -> Vec<String> {
         let keys = field(&self.key_field);
         let values = match &self.value_field {
             Some(name) => field(name),
             None => "the whole line".to_owned(),
         };
-        report.notes.push(format!("took keys from {keys} and values from {values}"));
+        vec![format!("took keys from {keys} and values from {values}")]
     }
 }
 

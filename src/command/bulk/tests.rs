@@ -1,15 +1,21 @@
 use std::fs;
 
-use kvsim_core::types::Key;
+use kvsim_core::types::{Duration, Key};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
+use super::input::Input;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
 use super::*;
-use crate::command::files::BYTE_ORDER_MARK;
-use crate::command::grammar::Delimiter;
+use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
+use crate::command::response::LoadReport;
 use crate::command::units;
+
+mod checks;
+mod saved_files;
+
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 fn cluster() -> Cluster {
     let config = ClusterConfig { nodes: 1, replicas: 1, vnodes: 1, ..ClusterConfig::default() };
@@ -29,18 +35,22 @@ fn loaded_as(
 }
 
 fn loaded_with(layout: &FileLayout, content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
+    let mut cluster = cluster();
+    let overwrites = false;
+    let result = load_into(&mut cluster, layout, overwrites, content);
+    (cluster, result)
+}
+
+fn load_into(
+    backend: &mut dyn CommandBackend,
+    layout: &FileLayout,
+    overwrites: bool,
+    content: &[u8],
+) -> Result<LoadReport, CommandError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
-    let mut cluster = cluster();
-    let result = load(
-        &mut cluster,
-        file.path(),
-        &files::open_input,
-        layout,
-        &RequestOptions::default(),
-        &mut |_| {},
-    );
-    (cluster, result)
+    let load = Load { path: file.path(), layout, options: &RequestOptions::default(), overwrites };
+    load.run(backend, &files::open_input, &mut |_| {})
 }
 
 fn read(cluster: &mut Cluster, key: &[u8]) -> ReadReport {
@@ -81,7 +91,7 @@ fn awkward_bytes(least: usize) -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig {
         failure_persistence: None,
-        cases: 200,
+        cases: 600,
         ..ProptestConfig::default()
     })]
 
@@ -89,8 +99,8 @@ proptest! {
     fn text_survives_every_format(
         format in prop::sample::select(FileFormat::ALL.to_vec()),
         keys in prop::collection::btree_map(
-            "[,;|\"\t\r\n \\\\#1é\0\u{feff}]{1,4}",
-            "[,;\"\t\r\n \\\\{}1é\0]{0,5}",
+            "[,;|\"\t\r\n \\\\#1é\0\u{feff}'=-]{1,4}",
+            "[,;\"\t\r\n \\\\{}1é\0'=@+-]{0,5}",
             0..5,
         ),
     ) {
@@ -106,6 +116,12 @@ proptest! {
             &RequestOptions::default(),
             &mut |_| {},
         );
+        // No table may hold a NUL, because that is how UTF-16 without a mark looks.
+        let has_nul = keys.iter().any(|(key, value)| key.contains('\0') || value.contains('\0'));
+        if has_nul && format != FileFormat::JsonLines {
+            prop_assert!(dumped.unwrap_err().to_string().contains("binary data"));
+            return Ok(());
+        }
         let Ok(Response::Dumped { lines: Some(content), .. }) = dumped else {
             panic!("{dumped:?}")
         };
@@ -186,32 +202,14 @@ fn longest_line_can_be_loaded() {
     let ttl = units::MAX_DURATION - Duration::from_micros(1);
     assert!(format_line(&[0; Key::MAX_LEN], &[0; 10], Some(ttl)).len() <= max_line(10));
     assert_eq!(
-        parse_line(&format_line(b"a", b"1", Some(Duration::MAX)), 10).unwrap().ttl,
+        parse_line(1, &format_line(b"a", b"1", Some(Duration::MAX))).unwrap().ttl,
         Some(units::MAX_DURATION)
     );
 }
 
 #[test]
-fn lone_carriage_returns_are_refused() {
-    let files = [
-        "a\t1\rb\t2\r",
-        "a\t1\rb\t2",
-        "a\t1\r",
-        "a\t1\rb\t2\r\n",
-        "a\t1\rb\t2\nc\t3\n",
-        "title\ra\t1\n",
-    ];
-
-    for content in files {
-        assert_refused(content.as_bytes(), "line 1 ends in a carriage return");
-    }
-    assert!(
-        loaded(b"a\t1\nb\t2\rc\t3\n")
-            .1
-            .unwrap_err()
-            .to_string()
-            .contains("line 2 ends in a carriage return")
-    );
+fn return_inside_a_value_gets_a_hint() {
+    assert_refused(b"a\t1\r2\n", LONE_RETURN_REMEDY);
 }
 
 #[test]
@@ -219,21 +217,7 @@ fn exact_file_keeps_carriage_returns() {
     let header = LONE_RETURN_REMEDY.split('`').nth(1).unwrap();
     let (mut cluster, result) = loaded(format!("{header}\na\t1\rb\t2\r\n").as_bytes());
     assert_eq!(read(&mut cluster, b"a").value.as_deref(), Some(&b"1\rb\t2\r"[..]));
-    assert_eq!(result.unwrap().kept_returns, 0);
-}
-
-#[test]
-fn mixed_line_ends_are_reported() {
-    for (content, value, kept) in [
-        ("a\t1\nb\t2\r\n", "2\r", 1),
-        ("a\t1\r\nb\t2\n", "2", 0),
-        ("b\t2\r3\n", "2\r3", 0),
-        ("b\t2\r\r\n", "2\r", 1),
-    ] {
-        let (mut cluster, result) = loaded(content.as_bytes());
-        assert_eq!(read(&mut cluster, b"b").value.as_deref(), Some(value.as_bytes()));
-        assert_eq!(result.unwrap().kept_returns, kept, "{content:?}");
-    }
+    assert_eq!(result.unwrap().keys, 1);
 }
 
 #[test]
@@ -241,9 +225,11 @@ fn other_formats_of_a_spreadsheet_are_named() {
     assert_refused(b"name,age\nann,3\n", "--as csv");
     assert_refused(b"name;age\nann;3\n", "--as csv");
     assert_refused(b"[1,2]\n", "JSON array");
-    assert!(loaded(b"key\tvalue\n").1.unwrap().notes[0].contains("--as tsv"));
+    for header in ["key\tvalue\n", "\nKey\tVALUE\r\n", "\u{feff}key\tvalue\r"] {
+        assert!(loaded(header.as_bytes()).1.unwrap().notes[0].contains("--as tsv"), "{header}");
+    }
     assert_refused(b"PK\x03\x04\t1\n", "is a ZIP archive");
-    assert_refused(b"\na\t1\n", "line 1 is empty");
+    assert_refused(b" \na\t1\n", "line 1 has no tab");
 }
 
 #[test]
@@ -252,16 +238,6 @@ fn header_counts_as_a_line_but_not_a_key() {
         let (_, result) = loaded(&[EXACT, b"a\t1\n", bad.as_bytes()].concat());
         let error = result.unwrap_err().to_string();
         assert!(error.contains("line 3 "), "{error}");
-        assert!(error.contains("1 key was loaded"), "{error}");
-    }
-}
-
-#[test]
-fn utf_16_is_refused() {
-    for text in ["\u{feff}я\t1\n", "a\t1\nb\t2\n", "a\t\r\n"] {
-        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            assert_refused(&text.encode_utf16().flat_map(bytes).collect::<Vec<_>>(), "is UTF-16");
-        }
     }
 }
 
@@ -269,7 +245,7 @@ fn utf_16_is_refused() {
 fn bad_row_is_reported_with_its_line() {
     let rows: [(&[u8], _); 6] = [
         (b"b,\"2\r\nc,\"x y\"\r\n", "line 5 has text after a closing quote"),
-        (b"b,2\rc,3\r", "line 5 ends in a carriage return"),
+        (b"b,2\0\r", "line 5 holds a NUL"),
         (b"b,2,3", "line 5 has 3 columns instead of 2"),
         (b"b,\"2\r\nc,3\r\n", "line 5 has a quote that is not closed"),
         (b"b,caf\xe9\r\n", "line 5 is not UTF-8"),
@@ -281,8 +257,7 @@ fn bad_row_is_reported_with_its_line() {
             loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
         let error = result.unwrap_err().to_string();
         assert!(error.contains(problem), "{error}");
-        assert!(error.contains("1 key was loaded"), "{error}");
-        assert_eq!(cluster.inspect().count(), 1, "{error}");
+        assert_eq!(cluster.inspect().count(), 0, "{error}");
     }
 }
 
@@ -381,9 +356,9 @@ fn first_line_of_another_format_gets_a_hint() {
 
 #[test]
 fn json_null_is_a_value_but_not_a_key() {
-    let content = b"{\"key\":\"a\",\"value\":null}\n{\"key\":null,\"value\":1}\n";
-    let (mut cluster, result) = loaded_as(Some(FileFormat::JsonLines), content);
-    assert!(result.unwrap_err().to_string().contains("line 2 has null as its key"));
+    let (_, result) = loaded_as(Some(FileFormat::JsonLines), br#"{"key":null,"value":1}"#);
+    assert!(result.unwrap_err().to_string().contains("line 1 has null as its key"));
+    let (mut cluster, _) = loaded_as(Some(FileFormat::JsonLines), br#"{"key":"a","value":null}"#);
     assert_eq!(read(&mut cluster, b"a").value.as_deref(), Some(&b"null"[..]));
 }
 
@@ -402,12 +377,12 @@ fn overlong_line_is_not_split() {
     fs::write(&file, "123\n1234\n").unwrap();
     let mut input = Input::open(file.path(), &files::open_input, 4).unwrap();
     assert_eq!(input.advance(), Ok(true));
-    assert_eq!(input.advance(), Err(input::bad_line(2, input::TOO_LONG)));
+    assert_eq!(input.advance(), Err(input::too_long(2)));
 }
 
 #[test]
 fn key_that_looks_like_a_file_signature_survives() {
-    for key in [BYTE_ORDER_MARK, input::ZIP_MARK, files::UTF_16_MARKS[0]] {
+    for key in [BYTE_ORDER_MARK, input::ZIP_MARK, b"\xff\xfe"] {
         let (mut cluster, result) = loaded(&format_line(key, b"1", None));
         result.unwrap();
         assert!(read(&mut cluster, key).value.is_some(), "{key:?}");

@@ -6,31 +6,27 @@
 //! its own commit on every replica, and the real disk would need an fsync for every 100 ms of that
 //! time.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::VecDeque;
 
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{ByToken, Duration, Key};
+use kvsim_core::types::Duration;
 use kvsim_sim::Cluster;
 use kvsim_sim::api::{Backend, Diagnostic, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
-use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::{CommandBackend, Hints};
 
-/// The pending puts. They count as acknowledged in the order in which they were started.
+/// The pending puts, whose keys must differ. They count as acknowledged in the order in which they
+/// were started.
 #[derive(Default)]
 pub(super) struct PutWindow {
     /// On a simulated cluster: the started puts, oldest first.
     in_flight: VecDeque<PendingPut>,
     /// On a real store: the puts for the next batch, each with its number.
     batch: Vec<(u64, KeyRequest)>,
-    /// The keys of the puts in `in_flight` or `batch`.
-    pending_keys: HashSet<Key, ByToken<0>>,
     /// The total value size of pending puts.
     pending_bytes: usize,
     /// The number of acknowledged puts.
     pub acknowledged: u64,
-    /// Hashes of the acknowledged keys, to save memory. Collisions are negligible at 128 bits.
-    written: BTreeSet<u128>,
     /// The number of acknowledged puts that have a TTL.
     pub ttls: u64,
     /// The total time spent waiting for acknowledged puts.
@@ -39,7 +35,6 @@ pub(super) struct PutWindow {
 
 struct PendingPut {
     number: u64,
-    key: Key,
     bytes: usize,
     has_ttl: bool,
     id: OperationId,
@@ -74,12 +69,6 @@ impl PutWindow {
             return self.add_to_batch(backend, number, request, value.len());
         };
 
-        // Serialise puts to the same key, so that the later line wins.
-        while self.pending_keys.contains(&request.key) {
-            self.wait_for_oldest(cluster)?;
-        }
-
-        let key = request.key.clone();
         let id = match cluster.start(request) {
             Ok(id) => id,
             Err(error) => return self.fail(backend, number, &error),
@@ -87,18 +76,12 @@ impl PutWindow {
         let bytes = value.len();
         let has_ttl = options.ttl.is_some();
         self.pending_bytes += bytes;
-        self.pending_keys.insert(key.clone());
-        self.in_flight.push_back(PendingPut { number, key, bytes, has_ttl, id });
+        self.in_flight.push_back(PendingPut { number, bytes, has_ttl, id });
 
         while self.in_flight.len() >= cluster.max_batch() || self.pending_bytes >= MAX_BYTES {
             self.wait_for_oldest(cluster)?;
         }
         Ok(())
-    }
-
-    /// Returns the number of distinct keys among the acknowledged puts.
-    pub fn written_keys(&self) -> u64 {
-        self.written.len() as u64
     }
 
     /// Waits for all puts.
@@ -130,12 +113,11 @@ impl PutWindow {
         put: KeyRequest,
         bytes: usize,
     ) -> Result<(), FailedPut> {
-        // Flush on a repeated key, or to stay within the store's request size limit.
-        if self.pending_keys.contains(&put.key) || self.pending_bytes + bytes > MAX_BYTES {
+        // Stay within the store's limit for the size of a request.
+        if self.pending_bytes + bytes > MAX_BYTES {
             self.send_batch(backend)?;
         }
         self.pending_bytes += bytes;
-        self.pending_keys.insert(put.key.clone());
         self.batch.push((number, put));
 
         if self.batch.len() >= backend.max_batch() {
@@ -149,11 +131,9 @@ impl PutWindow {
             return Ok(());
         }
         self.pending_bytes = 0;
-        self.pending_keys.clear();
 
         let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
-        let puts: Vec<_> =
-            batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())).collect();
+        let have_ttl: Vec<bool> = batch.iter().map(|put| put.options.ttl.is_some()).collect();
         let replies = backend.call_batch(batch);
 
         // The whole batch was sent, so puts after the first failure may have taken effect too.
@@ -163,9 +143,8 @@ impl PutWindow {
         };
         for (index, reply) in replies.into_iter().enumerate() {
             let number = numbers[index];
-            let (key, has_ttl) = &puts[index];
             match reply {
-                Ok(report) => self.acknowledge(key, *has_ttl, report.into_written().took.into()),
+                Ok(report) => self.acknowledge(have_ttl[index], report.into_written().took.into()),
                 Err(error) => {
                     let cause = Hints::new(backend).diagnose(&error).into();
                     return Err(FailedPut { number, last_sent: last_sent.max(number), cause });
@@ -175,10 +154,9 @@ impl PutWindow {
         Ok(())
     }
 
-    fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Duration) {
+    fn acknowledge(&mut self, has_ttl: bool, took: Duration) {
         self.took += took;
         self.acknowledged += 1;
-        self.written.insert(xxh3_128(key.bytes()));
         if has_ttl {
             self.ttls += 1;
         }
@@ -188,14 +166,13 @@ impl PutWindow {
     fn wait_for_oldest(&mut self, cluster: &mut Cluster) -> Result<(), FailedPut> {
         let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
         self.pending_bytes -= oldest.bytes;
-        self.pending_keys.remove(&oldest.key);
 
         let before = cluster.now();
         match cluster.wait_for(oldest.id) {
             Ok(_) => {
                 // Count only the wait, not the put's latency, because the puts overlap.
                 let waited = cluster.now().since(before);
-                self.acknowledge(&oldest.key, oldest.has_ttl, waited);
+                self.acknowledge(oldest.has_ttl, waited);
                 Ok(())
             }
             Err(error) => {
@@ -205,7 +182,6 @@ impl PutWindow {
                     None => number,
                 };
 
-                self.pending_keys.clear();
                 for put in self.in_flight.drain(..) {
                     // The cluster retains each reply until it is collected.
                     drop(cluster.wait_for(put.id));

@@ -52,8 +52,7 @@ pub enum DataCommand {
 pub enum BulkCommand {
     /// `fill N`
     Fill { keys: usize, options: RequestOptions },
-    /// `load FILE [--overwrite]`. On an external cluster, existing values are kept unless
-    /// `overwrites` is set.
+    /// `load FILE [--overwrite]`. A different value refuses the file unless `overwrites` is set.
     Load { path: PathBuf, layout: FileLayout, options: RequestOptions, overwrites: bool },
     /// `dump FILE`
     Dump { path: PathBuf, format: Option<FileFormat>, options: RequestOptions },

@@ -115,7 +115,7 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
          JSON, or the field 'value')",
     ),
     switch("--no-header", "the first row is data too, and the columns are 1, 2 and so on"),
-    switch("--overwrite", "with `kvsim --connect`, also replaces the values of existing keys"),
+    switch("--overwrite", "also replaces the values of existing keys"),
     CONSISTENCY,
     VIA,
 ];

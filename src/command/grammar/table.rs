@@ -199,7 +199,7 @@ pub static SPECS: &[Spec] = &[
         .flags(LOAD_FLAGS)
         .summary(
             "Imports keys from a file: CSV, JSON Lines, or lines with a key, a tab and a value. \
-             Stops at the first record that fails.",
+             Writes nothing if a row is bad, or if a key has another value.",
         )
         .example("put apple 1; dump apples.csv; load apples.csv")
         .build(load),

@@ -546,11 +546,7 @@ fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
 
 /// Describes the result of the command `load`.
 fn loaded(load: &LoadReport, base: TimeBase) -> Value {
-    let mut object = merge([with_time_base(derived(load), base), json!({ "done": true })]);
-    if load.kept_returns > 0 {
-        object["kept_returns"] = load.kept_returns.into();
-    }
-    object
+    merge([with_time_base(derived(load), base), json!({ "done": true })])
 }
 
 fn ring_plan(plan: &RingPlan) -> Value {

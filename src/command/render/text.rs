@@ -257,7 +257,7 @@ fn listed_keys(out: &mut TextWriter, keys: &[Vec<u8>], client_keys: u64) {
 }
 
 fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
-    let DumpSize { keys, ttls, missing, bytes: size } = size;
+    let DumpSize { keys, ttls, missing, guarded, bytes: size } = size;
     out.line(&format!("Dumped {} ({}).", counted(keys, "key"), bytes(size)));
     if client_keys > 0 {
         out.line(&format!(
@@ -269,6 +269,13 @@ fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
         out.line(&format!(
             "Left out {} that expired, were deleted, or were not replicated yet.",
             counted(missing, "key")
+        ));
+    }
+    if guarded > 0 {
+        out.line(&format!(
+            "Put an apostrophe before {} that a spreadsheet would run. `load` removes it, and a \
+             .jsonl file has the exact text for other programs.",
+            counted(guarded, "cell")
         ));
     }
     if ttls > 0 {
@@ -549,17 +556,7 @@ fn loaded(out: &mut TextWriter, load: &LoadReport) {
         out.line(&format!("{repeats} of {lines} repeated a key, and overwrote its value."));
     }
     if load.ttls > 0 {
-        out.dim(&format!("The TTL of {} counts from now.", counted(load.ttls, "line")));
-    }
-    if load.is_cleaned {
-        out.dim("note: ignored the file's Windows line endings or byte order mark");
-    }
-    if load.kept_returns > 0 {
-        let values = counted(load.kept_returns, "value");
-        out.line(&format!(
-            "note: the file has mixed line endings, so a carriage return was kept at the end of \
-             {values}"
-        ));
+        out.dim(&format!("The TTL of {} counts from now.", counted(load.ttls, "key")));
     }
 }
 

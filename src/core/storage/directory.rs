@@ -630,12 +630,16 @@ fn listing_error(path: &Path, error: &io::Error) -> StorageError {
     }
 }
 
-/// Creates the directory durably, unless it exists.
+/// Creates the directory durably and for its owner alone, unless it exists.
 fn create_if_missing(path: &Path) -> io::Result<()> {
     if path.exists() {
         return Ok(());
     }
-    fs::create_dir_all(path)?;
+    let mut builder = fs::DirBuilder::new();
+    // On Windows it inherits the access rules of its parent.
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(path)?;
     // The parent of a relative path with one part is empty, which cannot be opened.
     let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

@@ -38,29 +38,12 @@ impl EngineCluster {
         }
 
         let mut results = self.history.call_batch(&mut *self.client, &requests);
-        for (request, result) in requests.iter().zip(&results) {
-            if let Ok(report) = result {
-                self.note_created(request.key, report);
-            }
-        }
         results.extend(refusal.map(Err));
         Ok(results)
     }
 
-    /// Returns true if a put must not replace the value of `key`.
-    pub(super) fn must_keep(&self, key: &Key) -> bool {
-        self.is_guest()
-            && matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(key))
-    }
-
-    /// Remembers that a put has created `key`, so that a later line of the `load` may replace it.
-    fn note_created(&mut self, key: &Key, report: &OpReport) {
-        if self.must_keep(key)
-            && let PutMode::KeepExisting { created } = &mut self.put_mode
-            && let OpReport::Written(write) = report
-            && !write.existed
-        {
-            created.insert(key.clone());
-        }
+    /// Returns true if a put must not replace a value.
+    pub(super) fn must_keep(&self) -> bool {
+        self.is_guest() && self.put_mode == PutMode::KeepExisting
     }
 }

@@ -25,6 +25,7 @@ use super::messages::{Decision, MembersPage, RingPage, StatusPage, encode};
 use super::{
     LiveClient, NodeAddr, NodeRequest, REFRESH_INTERVAL, RoutingTable, addresses, unanswered,
 };
+use crate::quoting::shell_word;
 
 /// What a client does with the undecided peers of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -157,16 +158,17 @@ impl Survey {
         };
 
         // An old directory that stayed in place would bring this hint back, and a second `load`
-        // would undo the writes since the merge.
+        // would bring back the keys that were deleted since the merge.
         let file = format!("keys-{}.tsv", other.node.port());
         let kept = &kept.node.address;
         let other = &other.node.address;
         let message = format!("{kept} and {other} are in different clusters");
+        let [kept, other] = [kept, other].map(|address| shell_word(&address.to_string()));
         let hint = format!(
             "to use one, run `kvsim client --peers {kept}`; to merge them, run `kvsim client \
              --peers {other} -c \"dump {file}\" && kvsim client --peers {kept} -c \"load \
-             {file}\"`, which replaces the keys that both have; then stop the cluster of {other}, \
-             move its data directories away, and start its nodes again"
+             {file}\"` (`--overwrite` replaces keys that both have); then stop the cluster of \
+             {other}, move its data directories away, and start its nodes again"
         );
         Err(Error::External(Diagnostic::new(ErrorCode::SettingConflict, message).hint(hint)))
     }

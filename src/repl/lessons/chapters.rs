@@ -22,7 +22,7 @@ use kvsim_sim::cluster::ClusterConfig;
 use super::ExerciseGoal;
 use super::staging::Staging;
 use crate::command::settings::{self, Overrides};
-use crate::command::{FileAccess, grammar, script_header};
+use crate::command::{FileAccess, directive, grammar, script_header};
 
 /// A chapter of the demo, or a lesson.
 #[derive(Debug, Default)]
@@ -294,14 +294,14 @@ pub(crate) fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
 
 /// Returns true if a script has a question, an exercise or several chapters.
 pub(crate) fn is_lesson(script: &str) -> bool {
-    let lines = script.lines().map(|line| line.trim_start_matches([BYTE_ORDER_MARK, ' ', '\t']));
-    let count = |mark| lines.clone().filter(|line| line.starts_with(mark)).count();
+    let count = |mark| directive::count(mark, script);
     count("# question:") > 0 || count("# exercise:") > 0 || count("# chapter:") > 1
 }
 
 /// Returns true if a command line is marked to hide its responses.
 pub(crate) fn hides_answers(line: &str) -> bool {
-    line.ends_with("# output hidden")
+    let comment = line.rsplit_once('#');
+    comment.is_some_and(|(_, text)| text.trim().eq_ignore_ascii_case("output hidden"))
 }
 
 /// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let
@@ -350,8 +350,7 @@ pub(crate) fn read_part(
         last_mark: None,
         is_lesson: is_lesson(script),
     };
-    let lines = script.trim_start_matches(BYTE_ORDER_MARK).lines();
-    for (number, line) in (first_line..).zip(lines) {
+    for (number, line) in (first_line..).zip(script.lines()) {
         parser.read_line(line.trim()).map_err(|problem| format!("line {number}: {problem}"))?;
     }
 
@@ -381,8 +380,9 @@ struct Parser<'a> {
 impl Parser<'_> {
     /// Reads a marked comment, a command line, or a line to ignore.
     fn read_line(&mut self, line: &str) -> Result<(), String> {
-        if let Some(mark) = MARKS.into_iter().find(|mark| line.starts_with(mark)) {
-            self.read_comment(mark, line[mark.len()..].trim())?;
+        let marked = |mark| Some((mark, directive::text_after(mark, line)?));
+        if let Some((mark, text)) = MARKS.into_iter().find_map(marked) {
+            self.read_comment(mark, text)?;
             self.last_mark = Some(mark);
             return Ok(());
         }
@@ -513,8 +513,6 @@ fn validate(chapters: &[Chapter]) -> Result<(), String> {
     Ok(())
 }
 
-/// Some editors put this character at the beginning of a file.
-const BYTE_ORDER_MARK: char = '\u{feff}';
 #[rustfmt::skip]
 const MARKS: [&str; 18] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",

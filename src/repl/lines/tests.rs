@@ -1,37 +1,5 @@
 use super::*;
 
-fn lines_of(input: impl BufRead) -> Vec<Vec<u8>> {
-    lines(input).map(Result::unwrap).collect()
-}
-
-#[test]
-fn lines_end_at_newline_or_eof() {
-    assert_eq!(lines_of(&b"a\n\nb"[..]), [b"a".to_vec(), b"".to_vec(), b"b".to_vec()]);
-    assert_eq!(lines_of(&b""[..]), Vec::<Vec<u8>>::new());
-}
-
-#[test]
-fn overlong_line_is_truncated() {
-    let long = io::repeat(b'a').take(100 << 20);
-    let input = io::BufReader::new(long.chain(&b"\nget a\n"[..]));
-    let all = lines_of(input);
-    assert_eq!(all.len(), 2);
-    assert_eq!(all[0].len(), MAX_LINE + 1);
-    assert_eq!(all[1], b"get a");
-}
-
-#[test]
-fn line_at_limit_is_kept() {
-    let input = io::BufReader::new(io::repeat(b'a').take(MAX_LINE as u64).chain(&b"\nb"[..]));
-    let sizes: Vec<usize> = lines_of(input).iter().map(Vec::len).collect();
-    assert_eq!(sizes, [MAX_LINE, 1]);
-}
-
-#[test]
-fn endless_line_ends_the_script() {
-    assert!(lines(io::BufReader::new(io::repeat(0))).next().unwrap().is_err());
-}
-
 /// Each part stands for one write to a pipe.
 #[test]
 fn batch_does_not_wait_for_unfinished_line() {

@@ -30,6 +30,7 @@ use super::rpc::RpcError;
 use super::{NodeError, NodeSettings};
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{ClusterId, Decision, JoinResponse, Rpc, RpcRequest};
+use crate::quoting::shell_word;
 use crate::server::service::Phase;
 
 /// A process that is looking for its identity.
@@ -119,7 +120,7 @@ impl Startup<'_> {
         dir.save_addresses(&AddressBook::default())?;
         info!(
             "founding a new cluster; to add a node, run `kvsim node PORT --join {}`",
-            self.address
+            shell_word(self.address)
         );
         Ok((dir, None))
     }

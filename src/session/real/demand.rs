@@ -2,11 +2,13 @@
 //! has a space quota. It checks this estimate against the quota first, to avoid stopping halfway.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufReader};
 use std::path::Path;
 
+use kvsim_core::types::MAX_VALUE_CAP;
+
 use crate::command::grammar::BulkCommand;
-use crate::command::{Command, paths};
+use crate::command::{Command, decoding, paths};
 use crate::engine::Demand;
 
 /// Returns the keys and bytes that `fill` or `load` will write, or `None` for other commands.
@@ -29,12 +31,14 @@ fn estimate_file(path: &Path) -> io::Result<Demand> {
     if paths::is_stream(path) || !fs::metadata(path)?.is_file() {
         return Ok(Demand::for_puts(1, 0));
     }
-    let mut file = BufReader::new(File::open(path)?);
+    let mut file = decoding::decoded(BufReader::new(File::open(path)?))?;
     let mut lines = 0;
     let mut bytes = 0;
-    while let length @ 1.. = file.skip_until(b'\n')? {
+    let mut line = Vec::new();
+    while decoding::read_line(&mut file, MAX_VALUE_CAP, &mut line)? {
         lines += 1;
-        bytes += length as u64;
+        bytes += line.len() as u64;
+        line.clear();
     }
     Ok(Demand::for_puts(lines, bytes))
 }

@@ -448,7 +448,7 @@ fn replay_reads_each_version_of_a_file() {
 
     let hash = world.cluster().inspect().event_hash();
     world.back(2);
-    assert_eq!(world.cluster().inspect().count(), 1);
+    assert_eq!(world.cluster().inspect().count(), 0);
     world.travel("redo");
     assert_eq!(world.cluster().inspect().event_hash(), hash);
 

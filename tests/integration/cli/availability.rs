@@ -128,7 +128,7 @@ fn run_after(flags: &str, faults: &str, steps: &[String]) -> Vec<Vec<Value>> {
 
     let folder = tempdir().unwrap();
     let mut program = kvsim(folder.path());
-    program.args(flags.split(' ')).args(["--format", "json"]).write_stdin(commands);
+    program.args(flags.split(' ')).args(["--ephemeral", "--format", "json"]).write_stdin(commands);
     let replies = objects(&program.output().unwrap().stdout);
 
     let by_step = replies.split(|reply| reply["command"] == "clock").skip(1);

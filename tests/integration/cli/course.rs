@@ -17,7 +17,7 @@ fn output(home: &Path, arguments: &[&str], input: &str) -> String {
 }
 
 fn at_prompt(home: &Path, input: &str) -> String {
-    output(home, &["--ephemeral", "--interactive"], input)
+    output(home, &["--interactive"], input)
 }
 
 /// Returns the numbers that a list of lessons marks as solved.
@@ -50,11 +50,12 @@ fn solved_lessons_survive_a_restart() {
 }
 
 #[test]
-fn scripts_keep_no_progress() {
+fn scripts_and_ephemeral_prompts_keep_no_progress() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("answer"), "removenode node1").unwrap();
     output(home.path(), &["-c", SOLVE_FIRST], "");
-    output(home.path(), &["--ephemeral"], SOLVE_FIRST);
+    output(home.path(), &[], SOLVE_FIRST);
+    output(home.path(), &["--ephemeral", "--interactive"], SOLVE_FIRST);
     output(home.path(), &["lesson", "1", "--answer", "answer"], "");
     assert!(!home.path().join("kvsim").exists());
 

@@ -426,17 +426,12 @@ fn load_handles_bom_and_crlf() {
         .expect("a file");
 
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
-    assert!(loaded.contains("Windows line endings"), "{loaded:?}");
     assert!(loaded.contains("\nred\ngreen\napple\npear\n"), "{loaded:?}");
-
-    fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
-    assert_eq!(on("load wide.tsv; count"), "0 keys\n");
 
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
     assert!(dumped.contains("Dumped 2 keys"), "{dumped}");
 
     let again = on("load odd.tsv; get \"\u{feff}a\" -q; get b -q");
-    assert!(!again.contains("Windows"), "{again:?}");
     assert!(again.ends_with("1\r\n2\r\n"), "{again:?}");
 }
 

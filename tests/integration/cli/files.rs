@@ -291,17 +291,11 @@ fn load_counts_a_repeated_key_once() {
     let home = Home::new();
     fs::write(home.path("work/in"), "\t\"a\"\t\"1\"\tttl=1s\nb\t2\r\na\t3\n").unwrap();
     let output = home.run(&["-c", "load in; advance 2s; get a -q"], "");
-    for part in [
-        "Loaded 2 keys",
-        "1 of 3 lines repeated a key",
-        "The TTL of 1 line",
-        "at the end of 1 value",
-        "\n3\n",
-    ] {
+    for part in ["Loaded 2 keys", "1 of 3 lines repeated a key", "\n3\n"] {
         assert!(output.contains(part), "{part}: {output}");
     }
     let load = &objects(home.run(&["--format", "json", "-c", "load in"], "").as_bytes())[0];
-    assert_eq!(["keys", "lines", "ttls", "kept_returns"].map(|field| &load[field]), [2, 3, 1, 1]);
+    assert_eq!(["keys", "lines", "ttls"].map(|field| &load[field]), [2, 3, 0]);
 }
 
 #[test]
@@ -342,7 +336,7 @@ fn dump_can_be_piped_into_load() {
     fs::write(work.join("-"), "other\t1\n").unwrap();
     home.run(&["--data-dir", "d", "-c", r#"put a "\x1b\xff"; put b 2"#], "");
     let dumped = kvsim(&work).args(["--data-dir", "d", "-c", "dump -"]).output().unwrap();
-    assert_eq!(dumped.stdout, b"a\t\x1b\xff\nb\t2\n");
+    assert_eq!(dumped.stdout, b"\t\"a\"\t\"\\x1b\\xff\"\nb\t2\n");
     assert!(text(&dumped.stderr).contains("Dumped 2 keys"), "{dumped:?}");
 
     let loaded = kvsim(&work)
@@ -408,7 +402,7 @@ fn failed_load_prints_no_answer() {
     let output =
         kvsim(folder.path()).args(["--format", "json", "-c", "load rows.tsv"]).output().unwrap();
     assert!(output.stdout.is_empty(), "{output:?}");
-    assert!(text(&output.stderr).contains(r#""lines":1000"#), "{output:?}");
+    assert!(text(&output.stderr).contains("nothing was loaded"), "{output:?}");
 }
 
 #[test]

@@ -670,7 +670,7 @@ fn invalid_lesson_reports_its_error() {
         ("put a 1\n", "it has no exercise"),
         ("# exercise: x\n# goal: nodes = 3\n", "with an unmet goal"),
         (
-            "# exercise: x\n# goal: nodes = 4\n# Goal: faults = 0\n",
+            "# exercise: x\n# goal: nodes = 4\n# gaol: faults = 0\n",
             "line 3: this comment looks like `# goal:`",
         ),
         ("# exercise: x\n#allow: put\n", "looks like `# allowed:`"),

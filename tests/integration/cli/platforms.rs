@@ -73,12 +73,15 @@ fn backslash_path_needs_single_quotes() {
 }
 
 #[test]
-fn every_reader_names_utf_16_and_directories() {
+fn every_reader_names_bad_text_and_directories() {
     let folder = tempdir().unwrap();
-    let utf_16: Vec<u8> = "\u{feff}put a 1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    fs::write(folder.path().join("wide"), &utf_16).unwrap();
+    // Half of a surrogate pair is malformed in UTF-16.
+    let malformed = b"\xff\xfe\x00\xd8a\0";
+    fs::write(folder.path().join("wide"), malformed).unwrap();
     fs::create_dir(folder.path().join("sub")).unwrap();
-    for (file, problem) in [("./wide", "is UTF-16"), ("./sub", "is a directory")] {
+    for (file, problem) in
+        [("./wide", "line 1 is not in the encoding"), ("./sub", "is a directory")]
+    {
         for reader in ["run|@", "lesson|@", "-c|load @", "-c|latency file:@"] {
             let output =
                 kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
@@ -86,8 +89,8 @@ fn every_reader_names_utf_16_and_directories() {
             assert!(text(&output.stderr).contains(problem), "{reader}: {output:?}");
         }
     }
-    let said = text(&kvsim(folder.path()).write_stdin(utf_16).output().unwrap().stderr);
-    assert!(said.contains("is UTF-16, so nothing was run\nhint: save it as UTF-8"), "{said}");
+    let said = text(&kvsim(folder.path()).write_stdin(*malformed).output().unwrap().stderr);
+    assert!(said.contains("order mark, so nothing was run\nhint: save it as UTF-8"), "{said}");
 }
 
 #[test]
@@ -106,7 +109,7 @@ fn history_needs_no_home_variable() {
     let folder = tempdir().unwrap();
     let mut prompt = kvsim(folder.path());
     prompt.env_remove("HOME").env(super::STATE_HOME, folder.path());
-    prompt.args(["--ephemeral", "--interactive"]).write_stdin("put a 1\n").assert().success();
+    prompt.arg("--interactive").write_stdin("put a 1\n").assert().success();
     assert!(fs::read_to_string(folder.path().join("kvsim/history")).unwrap().contains("put a 1"));
 }
 
@@ -123,7 +126,7 @@ fn history_leaves_a_linked_device_alone() {
 
     let mut prompt = kvsim(folder.path());
     prompt.env("XDG_STATE_HOME", folder.path()).timeout(PATIENCE);
-    prompt.args(["--ephemeral", "--interactive"]).write_stdin("put a 1\n").assert().success();
+    prompt.arg("--interactive").write_stdin("put a 1\n").assert().success();
     assert_eq!(device.metadata().unwrap().permissions(), before);
 }
 

@@ -332,13 +332,13 @@ fn ctrl_c_spoils_the_transaction() {
 #[test]
 fn ctrl_c_stops_running_command() {
     let folder = temporary();
-    let lines: String = (0..1_000_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
+    let lines: String = (0..100_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("load data.tsv; put after 1\r").expect("keys");
 
-    // The bar of progress: the load is under way.
-    see(&mut terminal, " of ");
+    // The bar of the puts. That of the check before them counts in steps of 2,000.
+    see(&mut terminal, ",500 of 100,000");
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "`load` stopped after line ");
     see(&mut terminal, " keys were loaded");
@@ -368,7 +368,7 @@ fn command_without_a_bar_shows_a_spinner() {
 #[test]
 fn history_persists_across_sessions() {
     let folder = temporary();
-    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let mut terminal = start(folder.path(), &[]);
     for (line, answer) in [
         ("put first 1\r", "PUT first = 1"),
         (" put secret 2\r", "PUT secret = 2"),
@@ -382,7 +382,7 @@ fn history_persists_across_sessions() {
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 
-    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let mut terminal = start(folder.path(), &[]);
     terminal.send("\x1b[A\x1b[A\r").expect("keys");
     see(&mut terminal, "PUT first = 1");
     see(&mut terminal, PROMPT);
@@ -399,7 +399,7 @@ fn history_survives_a_byte_that_is_not_utf8() {
     let file = folder.path().join("kvsim/history");
     fs::create_dir(folder.path().join("kvsim")).expect("a directory");
     fs::write(&file, b"#V2\nput caf\xe9 1\nget cafe\n").expect("a file");
-    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let mut terminal = start(folder.path(), &[]);
     terminal.send("history\r").expect("keys");
     see(&mut terminal, "2  get cafe");
     see(&mut terminal, PROMPT);
@@ -411,12 +411,23 @@ fn history_survives_a_byte_that_is_not_utf8() {
 fn unwritable_history_is_reported() {
     let folder = temporary();
     fs::create_dir_all(folder.path().join("kvsim/history")).expect("a directory in its place");
-    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let mut terminal = start(folder.path(), &[]);
     terminal.send("count\r").expect("keys");
     see(&mut terminal, "the command history cannot be saved");
     see(&mut terminal, "0 keys");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn ephemeral_prompt_leaves_no_file() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put token secret\r").expect("keys");
+    see(&mut terminal, "PUT token = secret");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+    assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 0);
 }
 
 #[test]

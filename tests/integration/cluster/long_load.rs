@@ -31,7 +31,7 @@ fn load(lines: &str, full_at: u64) -> (Cluster, Duration, Result<LoadReport, Com
 
     let began = cluster.now();
     let result = execute(&mut cluster, command, &mut |milestone| {
-        if matches!(milestone, Milestone::Loaded { records, .. } if records >= full_at) {
+        if matches!(milestone, Milestone::Loaded(records, _) if records >= full_at) {
             disk.set_room(Some(0));
         }
     });
@@ -78,13 +78,11 @@ fn failure_names_the_last_line_sent() {
 /// One coordinator keeps the puts of a key in order anyway, so the test looks at the virtual time
 /// that they take.
 #[test]
-fn lines_of_one_key_do_not_overlap() {
-    let rest: String = (1..=200).map(|number| format!("hot\t{number}\n")).collect();
-    let (mut cluster, took, result) = load(&(rest + "no tab\n"), u64::MAX);
-    let error = result.unwrap_err().to_string();
-    assert!(error.contains("line 201 has no tab"), "{error}");
-    assert!(error.contains("so only 1 key was loaded"), "{error}");
-    assert!(took > Duration::from_millis(100));
+fn only_the_last_line_of_a_key_is_put() {
+    let lines: String = (1..=200).map(|number| format!("hot\t{number}\n")).collect();
+    let (mut cluster, took, result) = load(&lines, u64::MAX);
+    assert_eq!(result.map(|loaded| (loaded.keys, loaded.lines)).unwrap(), (1, 200));
+    assert!(took < Duration::from_millis(10));
     assert_eq!(
         cluster.get("hot", &RequestOptions::default()).unwrap().value.as_deref(),
         Some(&b"200"[..])

@@ -74,8 +74,10 @@ fn etcd_user_needs_only_its_prefix() {
     server.post("auth/enable", &json!({}));
 
     fs::write(server.folder.path().join("a.tsv"), "app/b\t2\nother\t3\n").unwrap();
-    let run = server.run_as("app:sesame", "put app/a 1; load a.tsv; get app/b; stats");
-    assert_eq!((run.codes(), &run.last("get")["value"]), (vec!["KV-E122"], &json!("2")));
+    assert_eq!(server.run_as("app:sesame", "load a.tsv").codes(), ["KV-E122"]);
+    assert_eq!(server.run_as("app:sesame", "load a.tsv --overwrite").codes(), ["KV-E122"]);
+    let run = server.run_as("app:sesame", "put app/a 1; get app/b; stats");
+    assert_eq!((run.codes(), &run.last("get")["value"]), (vec![], &json!("2")));
     assert_eq!(run.last("stats")["nodes"][0]["keys"], Value::Null);
     assert_eq!(
         [server.run("nodes").codes(), server.run_as("app:wrong", "nodes").codes()],

@@ -43,11 +43,8 @@ fn keeps_its_keys(server: &Server) {
     assert_eq!(dump("after.tsv"), dump("before.tsv"));
 
     fs::write(server.folder.path().join("keys.tsv"), "new\t1\nkey1\ttheirs\n").unwrap();
-    let loaded = server.run("load keys.tsv; get new; get key1");
-    assert_eq!(
-        (loaded.codes(), loaded.field("get", "value")),
-        (vec!["KV-E138"], vec![json!("1"), json!("mine")])
-    );
+    assert_eq!(server.run("load keys.tsv").codes(), ["KV-E138"]);
+    assert_eq!(server.run("get new; get key1").field("get", "value"), [json!(null), json!("mine")]);
     serves_the_shell(server);
 }
 
@@ -206,14 +203,12 @@ fn dump_pairs_each_value_with_its_own_ttl() {
 
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
-fn last_line_wins_only_on_new_keys() {
+fn only_the_last_line_of_a_key_is_compared() {
     let server = Server::redis();
     fs::write(server.folder.path().join("a.tsv"), "new\t1\nnew\t2\nold\t1\nold\t2\n").unwrap();
-    let run = server.run("put old 1; load a.tsv; get new; get old");
-    assert_eq!(
-        (run.codes(), run.field("get", "value")),
-        (vec!["KV-E138"], vec![json!("2"), json!("1")])
-    );
+    assert_eq!(server.run("put old 1; load a.tsv").codes(), ["KV-E138"]);
+    let run = server.run("put old 2; load a.tsv; get new; get old");
+    assert_eq!((run.codes(), run.field("get", "value")), (vec![], vec![json!("2"); 2]));
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! `load` sends many keys at a time, and still says truly which lines it has written.
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 
@@ -31,7 +32,7 @@ fn batch_works_with_a_low_file_limit() {
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn etcd_loads_in_transactions() {
     let server = Server::etcd("etcd", "http", "");
-    stops_at_a_foreign_value(&server);
+    refuses_a_foreign_value(&server);
     let revision = || {
         server.post("kv/txn", &json!({}))["header"]["revision"]
             .as_str()
@@ -48,7 +49,7 @@ fn etcd_loads_in_transactions() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn redis_loads_in_pipelines() {
     let nodes = redis_cluster();
-    stops_at_a_foreign_value(&nodes[0]);
+    refuses_a_foreign_value(&nodes[0]);
 
     let (primary, _replica) = replicated("");
     write_keys(&primary);
@@ -56,12 +57,12 @@ fn redis_loads_in_pipelines() {
     assert!(primary.cli("INFO commandstats").contains("cmdstat_wait:calls=2,"));
 }
 
-fn stops_at_a_foreign_value(server: &Server) {
+fn refuses_a_foreign_value(server: &Server) {
     write_keys(server);
     server.run("put key270 theirs");
-    let run = server.run("load keys.tsv; count; get key270; get key271");
-    run.assert_advises("stopped at line 270 of keys.tsv (269 keys were loaded)");
-    assert_eq!(run.field("get", "value"), [json!("theirs"), json!(null)]);
+    server.run("load keys.tsv").assert_advises("line 270 of keys.tsv: the key 'key270' already");
+    let run = server.run("get key1; get key270");
+    assert_eq!(run.field("get", "value"), [json!(null), json!("theirs")]);
     let run = server.run("load keys.tsv --overwrite; check");
     assert_eq!(
         [&run.last("check")["linearizable"], &run.last("check")["done"]],
@@ -77,7 +78,12 @@ fn refused_line_names_the_later_ones() {
     fs::write(server.folder.path().join("a.tsv"), "app:1\t1\nother\t2\napp:3\t3\nother:4\t4\n")
         .unwrap();
 
-    let run = server.run_as("app", "load a.tsv --overwrite; save h.jsonl");
+    server.run_as("app", "load a.tsv").assert_advises("line 2 of a.tsv: cannot read the key");
+    assert_eq!(server.count(), 0);
+
+    let url = format!("redis://app@{}", server.address());
+    let flags = ["--connect", &url, "--timeout", PATIENT, "--save", "h.jsonl"];
+    let run = Run::in_folder(server.folder.path(), &flags, "load a.tsv --overwrite");
     run.assert_advises(
         "line 2 of a.tsv (1 key was loaded, and lines up to 3 may have been loaded)",
     );
@@ -89,6 +95,36 @@ fn refused_line_names_the_later_ones() {
         "{history}"
     );
     assert!(history.lines().all(|event| event.contains("\"node\":\"127.0.0.1:")), "{history}");
+}
+
+#[test]
+#[ignore = "needs etcd and Redis: .ci/test-engines runs it"]
+fn value_that_comes_after_the_check_is_kept() {
+    for server in [Server::redis(), Server::etcd("etcd", "http", "")] {
+        let lines: String = (1..=20_000).map(|number| format!("key{number}\t1\n")).collect();
+        fs::write(server.folder.path().join("keys.tsv"), lines).unwrap();
+        let mut load = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+            .args(["--connect", &server.url, "--timeout", PATIENT, "--format", "json"])
+            .args(["-c", "load keys.tsv"])
+            .current_dir(server.folder.path())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let id = load.id().to_string();
+        let signal = |name: &str| Command::new("kill").args([name, &id]).status();
+        let mut notes = BufReader::new(load.stderr.take().unwrap()).lines().map(Result::unwrap);
+
+        // The first report of progress comes after the check.
+        notes.find(|note| note.contains(r#""done":false"#)).unwrap();
+        signal("-STOP").unwrap();
+        server.run("put key19999 theirs");
+        signal("-CONT").unwrap();
+
+        let error = notes.find(|note| note.contains("KV-E138")).unwrap();
+        assert!(error.contains("line 19999 of keys.tsv (19,998 keys were loaded)"), "{error}");
+        assert!(!load.wait().unwrap().success());
+        assert_eq!(server.run("get key19999").last("get")["value"], "theirs");
+    }
 }
 
 fn write_keys(server: &Server) {

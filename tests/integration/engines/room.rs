@@ -20,9 +20,9 @@ fn full_cache_keeps_its_keys() {
         (0..2_000).map(|number| format!("new{number}\t{}\n", "x".repeat(1_000))).collect();
     fs::write(server.folder.path().join("large.tsv"), lines).unwrap();
 
-    let loads = "fill 50000; load large.tsv; clients 50 --workload ycsb-c --for 1s; \
-                 clients 1 --workload ycsb-load --keys 5000";
-    assert_eq!(server.run(&format!("{loads}; benchmark")).codes(), ["KV-E124"; 5]);
+    let loads = "fill 50000; clients 50 --workload ycsb-c --for 1s; \
+                 clients 1 --workload ycsb-load --keys 5000; load large.tsv";
+    assert_eq!(server.run(&format!("benchmark; {loads}")).codes(), ["KV-E124"; 5]);
     assert_eq!(with_room(&server, "1GB", loads).codes(), ["KV-E124"; 4]);
 
     // The size of these is not known beforehand.

@@ -144,8 +144,10 @@ impl Model {
         self.succeeds(&format!("fill {count}"));
     }
 
-    /// Loads one record. It stays even if a bad line follows.
+    /// Loads one record, unless a bad line follows.
     fn load(&mut self, layout: Layout, key: &str, number: u8, has_bad_line: bool) {
+        // On a directory, the failure would end the session's script.
+        let has_bad_line = has_bad_line && self.options.directory.is_none();
         let expand = |template: &str| template.replace('K', key).replace('V', &number.to_string());
         let mut content = expand(layout.content);
         if has_bad_line {
@@ -154,8 +156,11 @@ impl Model {
         let file = self.file(&format!("input{}", self.steps.len()));
         fs::write(&file, content).unwrap();
 
-        self.change().keys.insert(key.to_owned(), expand(layout.value));
-        self.add_step(&format!("load '{}' {}", file.display(), layout.flags), !has_bad_line);
+        if !has_bad_line {
+            self.change().keys.insert(key.to_owned(), expand(layout.value));
+        }
+        let line = format!("load '{}' --overwrite {}", file.display(), layout.flags);
+        self.add_step(&line, !has_bad_line);
     }
 
     fn set_sync(&mut self, policy: &str) {

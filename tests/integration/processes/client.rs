@@ -345,7 +345,7 @@ fn url_connects_as_the_client_does() {
         cli::kvsim(folder.path()).args(["--connect", &url]).args(flags).output().unwrap()
     };
 
-    let commands = "fill 2; load in.tsv; get key1; keys; clear --data --yes";
+    let commands = "fill 2; load in.tsv --overwrite; get key1; keys; clear --data --yes";
     let output = connect(&["--timeout", "10s", "--format", "json", "-c", commands]);
     assert!(output.status.success(), "{output:?}");
     assert!(cli::text(&output.stderr).starts_with("Connected to 2 nodes: "), "{output:?}");

@@ -199,7 +199,7 @@ fn read_all<'a>(nodes: &[Node], keys: &[&'a String]) -> Vec<&'a String> {
 
 #[test]
 fn stopped_load_admits_later_lines() {
-    let stopped = stop_at_key1("load keys.tsv");
+    let stopped = stop_at_key1("load keys.tsv --overwrite");
     stopped.assert_admits("`load` stopped at line 1 of keys.tsv (lines up to ");
 }
 

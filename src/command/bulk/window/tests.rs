@@ -44,9 +44,3 @@ fn batch_is_limited_by_count_and_size() {
     assert_eq!(batch_sizes("abcde", 1), [3, 2]);
     assert_eq!(batch_sizes("abcde", MAX_BYTES / 2), [2, 2, 1]);
 }
-
-/// A backend may apply the puts of one batch in any order.
-#[test]
-fn repeated_key_starts_a_new_batch() {
-    assert_eq!(batch_sizes("ababc", 1), [2, 3]);
-}

@@ -6,6 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use super::columns::Column;
+use crate::command::formula;
 use crate::command::render::measured;
 use crate::command::sweep::SweepReport;
 
@@ -20,11 +21,13 @@ pub(in crate::command::render) fn json(report: &SweepReport) -> Value {
 /// Returns a header and a line for each run. A measure without data is an empty field.
 pub(crate) fn csv(report: &SweepReport) -> Vec<u8> {
     let mut writer = csv::Writer::from_writer(Vec::new());
-    writer.write_record(field_names(report)).expect("a vector takes every write");
+    let cell = |text: String| formula::guarded(&text).unwrap_or(text);
+    let header = field_names(report).into_iter().map(cell);
+    writer.write_record(header).expect("a vector takes every write");
     for record in records(report) {
         let fields = record.into_iter().map(|value| match value {
             Value::Null => String::new(),
-            Value::String(text) => text,
+            Value::String(text) => cell(text),
             number => number.to_string(),
         });
         writer.write_record(fields).expect("all rows have the same length");

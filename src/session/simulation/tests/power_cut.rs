@@ -201,7 +201,7 @@ struct SyncedOutput {
 
 impl Progress for SyncedOutput {
     fn show(&mut self, milestone: Milestone) {
-        if let Milestone::Loaded { records, .. } = milestone
+        if let Milestone::Loaded(records, _) = milestone
             && self.disk.sync_dirty_files().is_ok()
         {
             self.rows = records;

@@ -470,10 +470,10 @@ fn e402_fixed_file_loads() {
 #[test]
 fn e402_converted_file_loads() {
     let workspace = Workspace::new();
-    fs::write(workspace.path("in.tsv"), b"\xff\xfea\0\t\x001\0\n\0").unwrap();
-    workspace.rejects_file("load in.tsv", "save it as UTF-8 and load it again");
-    fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
-    workspace.succeeds("load in.tsv", &[]);
+    fs::write(workspace.path("in.csv"), b"k,v\nJos\xe9,1\n").unwrap();
+    workspace.rejects_file("load in.csv", "save it as UTF-8");
+    fs::write(workspace.path("in.csv"), "k,v\nJosé,1\n").unwrap();
+    workspace.succeeds("load in.csv", &[]);
 }
 
 #[test]

@@ -1,0 +1,274 @@
+//! `load FILE`, in three passes. Only the last one writes, so a file that is refused changes
+//! nothing.
+//!
+//! 1. Parse the whole file into a [`Spool`], and refuse it if a row is bad.
+//! 2. Without `--overwrite`, refuse it if a key has another value in the store: see [`conflicts`].
+//! 3. Put the last row of each key.
+
+mod conflicts;
+
+use std::io;
+use std::path::Path;
+
+use kvsim_core::types::{Diagnostic, ErrorCode, Key, LimitError};
+use kvsim_sim::api::{Error, RequestOptions};
+
+use super::input::{FileProblem, Input, Pair, Row, Rows};
+use super::spool::Spool;
+use super::window::{FailedPut, PutWindow};
+use super::{json_lines, lines, shown_name, table};
+use crate::command::error::{CommandError, keys_loaded};
+use crate::command::files::OpenFn;
+use crate::command::grammar::{FileFormat, FileLayout};
+use crate::command::numbers::grouped;
+use crate::command::response::{LoadReport, Milestone, ProgressFn};
+use crate::command::{CommandBackend, Hints};
+
+/// Rows between progress reports.
+const ROWS_PER_REPORT: u64 = 500;
+/// The check ends at this many bad rows, because a pipe may never end.
+const MAX_BAD_ROWS: u64 = 1_000;
+/// The memory that the simulator may need for one file, by the estimate of [`memory_for`].
+const MAX_MEMORY_GIB: u64 = 4;
+/// The memory that a copy of a key takes in the simulator, whatever its size.
+const BYTES_PER_COPY: u64 = 400;
+
+/// The arguments of a `load`.
+pub(in crate::command) struct Load<'a> {
+    pub path: &'a Path,
+    pub layout: &'a FileLayout,
+    pub options: &'a RequestOptions,
+    pub overwrites: bool,
+}
+
+/// The reason why a row cannot be loaded.
+enum BadRow {
+    Unparsed(FileProblem),
+    BeyondLimit { line: u64, error: Error },
+}
+
+impl Load<'_> {
+    pub fn run(
+        &self,
+        backend: &mut dyn CommandBackend,
+        open_input: OpenFn<'_>,
+        progress: ProgressFn<'_>,
+    ) -> Result<LoadReport, CommandError> {
+        let mut file = self.open(open_input, backend.max_value()).map_err(|it| self.refuse(it))?;
+        let mut spool = self.parse(backend, &mut *file, progress)?;
+        if !self.overwrites {
+            conflicts::check(self, backend, &mut spool, progress)?;
+        }
+        let puts = self.put_all(backend, &mut spool, progress)?;
+
+        let mut notes = file.notes();
+        if spool.rows() > spool.keys() {
+            let choice = match self.format() {
+                None => "column with `--as tsv --key COLUMN`",
+                Some(FileFormat::Csv | FileFormat::Tsv) => "column with `--key`",
+                Some(FileFormat::JsonLines) => "field with `--key`",
+            };
+            notes.push(format!("to keep every row, choose a unique {choice}"));
+        }
+        let Input { size, bytes_read, .. } = *file.input();
+        Ok(LoadReport {
+            keys: spool.keys(),
+            lines: spool.rows(),
+            ttls: puts.ttls,
+            bytes: if size > 0 { size } else { bytes_read },
+            notes,
+            took: puts.took,
+        })
+    }
+
+    fn format(&self) -> Option<FileFormat> {
+        self.layout.format.or(FileFormat::from_path(self.path))
+    }
+
+    /// Opens the file with the reader for its format.
+    fn open(&self, open_input: OpenFn<'_>, max_value: usize) -> Result<Box<dyn Rows>, FileProblem> {
+        // The native format escapes a byte as at most four, but JSON as up to six. So double the
+        // limit.
+        let input = Input::open(self.path, open_input, 2 * lines::max_line(max_value))?;
+        let layout = self.layout;
+        Ok(match self.format() {
+            None => Box::new(lines::LineReader::new(input)),
+            Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
+            Some(FileFormat::Tsv) => Box::new(table::TableReader::tsv(input, layout)),
+            Some(FileFormat::JsonLines) => Box::new(json_lines::JsonReader::new(input, layout)),
+        })
+    }
+
+    /// Returns all rows of the file, or an error that names the first bad one and counts them.
+    fn parse(
+        &self,
+        backend: &mut dyn CommandBackend,
+        file: &mut dyn Rows,
+        progress: ProgressFn<'_>,
+    ) -> Result<Spool, CommandError> {
+        let max_value = backend.max_value();
+        let copies = backend.simulator().map_or(0, |cluster| cluster.config().replicas);
+        let mut spool = Spool::default();
+        let mut memory = 0;
+        let mut bad_rows = Vec::new();
+
+        let mut is_complete = false;
+        while (bad_rows.len() as u64) < MAX_BAD_ROWS {
+            if backend.must_stop() {
+                return Err(stopped_early());
+            }
+            match file.next() {
+                Ok(Some(Row::Pair(pair))) => match check_limits(&pair, max_value) {
+                    Ok(()) => {
+                        memory += memory_for(&pair, copies.into());
+                        check_memory(memory, pair.line).map_err(|it| self.refuse(it))?;
+                        spool.push(&pair).map_err(|error| self.spool_error(&error, 0))?;
+                    }
+                    Err(error) => bad_rows.push(BadRow::BeyondLimit { line: pair.line, error }),
+                },
+                Ok(Some(Row::Skipped)) => {}
+                Ok(Some(Row::Bad(problem))) => bad_rows.push(BadRow::Unparsed(problem)),
+                Ok(None) => {
+                    is_complete = true;
+                    break;
+                }
+                Err(problem) => {
+                    bad_rows.push(BadRow::Unparsed(problem));
+                    break;
+                }
+            }
+
+            let input = file.input();
+            if input.line_number.is_multiple_of(super::KEYS_PER_REPORT) {
+                progress(Milestone::Parsed(input.bytes_read, input.size));
+            }
+        }
+
+        let count = match (bad_rows.len() as u64, is_complete) {
+            (0 | 1, _) => String::new(),
+            (count, true) => format!(" (the first of {} bad rows)", grouped(count)),
+            (count, false) => format!(" (the first of at least {} bad rows)", grouped(count)),
+        };
+        match bad_rows.into_iter().next() {
+            None => Ok(spool),
+            Some(BadRow::Unparsed(FileProblem { problem, remedy })) => {
+                Err(self.refuse(FileProblem { problem: problem + &count, remedy }))
+            }
+            Some(BadRow::BeyondLimit { line, error }) => {
+                let mut cause = Hints::new(backend).diagnose(&error);
+                if error.code() == ErrorCode::InvalidKey {
+                    cause = cause.hint(BAD_KEY_HINT);
+                }
+                Err(self.refuse_row(line, &count, cause))
+            }
+        }
+    }
+
+    /// Puts the last row of each key. Stops at the first that fails, so that "n keys" always means
+    /// the first n.
+    fn put_all(
+        &self,
+        backend: &mut dyn CommandBackend,
+        spool: &mut Spool,
+        progress: ProgressFn<'_>,
+    ) -> Result<PutWindow, CommandError> {
+        let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
+            path: shown_name(self.path),
+            line: number,
+            keys,
+            last_sent,
+            cause,
+        };
+
+        let total = spool.keys();
+        let mut puts = PutWindow::default();
+        let mut last_line = 0;
+        let mut next_report = ROWS_PER_REPORT;
+        let mut spool_error = None;
+        for row in spool.last_rows().map_err(|error| self.spool_error(&error, 0))? {
+            let Pair { line, key, value, ttl } = match row {
+                Ok(_) if backend.must_stop() => break,
+                Ok(pair) => pair,
+                Err(error) => {
+                    spool_error = Some(error);
+                    break;
+                }
+            };
+            let options = RequestOptions { ttl: ttl.map(Into::into), ..self.options.clone() };
+            puts.put(backend, line, &key, &value, &options)
+                .map_err(|failed| put_error(failed, puts.acknowledged))?;
+            last_line = line;
+
+            if puts.acknowledged >= next_report {
+                next_report += ROWS_PER_REPORT;
+                progress(Milestone::Loaded(puts.acknowledged, total));
+            }
+        }
+
+        // Wait for the puts in flight even after a problem, so that the count of keys is exact.
+        puts.finish(backend).map_err(|failed| put_error(failed, puts.acknowledged))?;
+        match (spool_error, puts.acknowledged) {
+            (Some(error), keys) => Err(self.spool_error(&error, keys)),
+            (None, keys) if keys == total => Ok(puts),
+            (None, 0) => Err(stopped_early()),
+            (None, keys) => {
+                let detail = format!(" after line {last_line} ({})", keys_loaded(keys));
+                Err(CommandError::Stopped { command: "load", detail })
+            }
+        }
+    }
+
+    fn refuse(&self, FileProblem { problem, remedy }: FileProblem) -> CommandError {
+        CommandError::file(&shown_name(self.path), &problem, NOTHING_LOADED, remedy)
+    }
+
+    /// Returns the refusal of the file for the row on `line`. `count` says how many are like it.
+    fn refuse_row(&self, line: u64, count: &str, cause: Diagnostic) -> CommandError {
+        let place = format!("line {line} of {}{count}", shown_name(self.path));
+        CommandError::Session(cause.unchanged().context(place))
+    }
+
+    /// Returns the error for a failure of the spool, after `keys` keys were loaded.
+    fn spool_error(&self, error: &io::Error, keys: u64) -> CommandError {
+        let problem = format!("its rows cannot be kept in a temporary file ({error})");
+        let consequence = match keys {
+            0 => NOTHING_LOADED.to_owned(),
+            _ => format!("only {}", keys_loaded(keys)),
+        };
+        let remedy = "check the free space of the directory for temporary files";
+        CommandError::file(&shown_name(self.path), &problem, &consequence, remedy)
+    }
+}
+
+/// Returns the error for Ctrl-C before the first put.
+fn stopped_early() -> CommandError {
+    CommandError::Stopped { command: "load", detail: " before it loaded a key".to_owned() }
+}
+
+fn check_limits(pair: &Pair, max_value: usize) -> Result<(), Error> {
+    Key::new(&pair.key)?;
+    if pair.value.len() > max_value {
+        return Err(LimitError::Value { len: pair.value.len(), max: max_value }.into());
+    }
+    Ok(())
+}
+
+/// Estimates the memory for the `copies` of a row, as measured with values of 100 bytes and 10 KB.
+/// A data directory needs as much when the session is replayed.
+fn memory_for(pair: &Pair, copies: u64) -> u64 {
+    copies * (BYTES_PER_COPY + (pair.key.len() + pair.value.len()) as u64 * 3 / 2)
+}
+
+fn check_memory(bytes: u64, line: u64) -> Result<(), FileProblem> {
+    if bytes <= MAX_MEMORY_GIB << 30 {
+        return Ok(());
+    }
+    let problem = format!(
+        "the copies of its rows up to line {line} exceed the simulator's {MAX_MEMORY_GIB} GiB"
+    );
+    Err(FileProblem { problem, remedy: "load a part of the file, or use real nodes" })
+}
+
+const NOTHING_LOADED: &str = "nothing was loaded";
+const BAD_KEY_HINT: &str = "fix the line; for a spreadsheet's table, `--as` skips empty rows and \
+                            `--key` chooses the column";

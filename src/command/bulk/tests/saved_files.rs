@@ -1,0 +1,123 @@
+//! A file as people save it gives the same keys as a clean one.
+
+use super::*;
+
+/// Returns the keys and values that a file loads, as a native dump.
+#[track_caller]
+fn contents(format: Option<FileFormat>, file: &[u8]) -> String {
+    let (mut cluster, result) = loaded_as(format, file);
+    result.unwrap_or_else(|error| panic!("{}: {error}", file.escape_ascii()));
+    String::from_utf8(dumped(&mut cluster, None).0).unwrap()
+}
+
+fn dumped(cluster: &mut Cluster, format: Option<FileFormat>) -> (Vec<u8>, DumpSize) {
+    match dump(cluster, Path::new("-"), format, &RequestOptions::default(), &mut |_| {}) {
+        Ok(Response::Dumped { lines: Some(lines), size, .. }) => (lines, size),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn encodings(text: &str) -> [Vec<u8>; 4] {
+    let marked = format!("\u{feff}{text}");
+    let utf_16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    [text.into(), utf_16(u16::to_le_bytes), utf_16(u16::to_be_bytes), marked.clone().into()]
+}
+
+#[test]
+fn encodings_and_line_ends_do_not_matter() {
+    let files = [
+        (None, "José\tZürich\n\n😀\t2"),
+        (Some(FileFormat::Csv), "name;city\nJosé;\"Zürich\"\n\n😀;2"),
+        (Some(FileFormat::Tsv), "name\tcity\nJosé\tZürich\n\n😀\t2"),
+        (
+            Some(FileFormat::JsonLines),
+            "{\"key\":\"José\",\"value\":\"Zürich\"}\n\n{\"key\":\"😀\",\"value\":2}",
+        ),
+    ];
+    for (format, clean) in files {
+        for line_end in ["\n", "\r\n", "\r"] {
+            for last in ["", line_end] {
+                for file in encodings(&(clean.replace('\n', line_end) + last)) {
+                    assert_eq!(contents(format, &file), "José\tZürich\n😀\t2\n");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn rows_and_columns_are_found() {
+    for file in [
+        "value,key\n3,tea\n",
+        "Value, KEY\n3,tea\n",
+        "value,name\n3,tea\n",
+        "unit,Value,Key\nkg,3,tea\n",
+        "name,price,\ntea,3,\n",
+        "name;price;;\ntea;3\n",
+        "\"name\", \"price\"\n \"tea\",  \"3\"\n",
+        ",\n  \nname,price\n,\n\"\",\"\"\ntea,3\n , \n",
+        ";;\nname;price;\n;;\ntea;3;\n",
+    ] {
+        assert_eq!(contents(Some(FileFormat::Csv), file.as_bytes()), "tea\t3\n", "{file}");
+    }
+}
+
+#[test]
+fn other_spaces_and_quoted_returns_are_data() {
+    let file = b"k, v\r a, b \rc, \"d,  \"\"e\rf\"\r";
+    let expected = " a\t b \n\t\"c\"\t\"d,  \\\"e\\rf\"\n";
+    assert_eq!(contents(Some(FileFormat::Csv), file), expected);
+}
+
+#[test]
+fn doubtful_tables_name_the_cause() {
+    for (file, cause) in [
+        ("\nPrice list,\n,\nname,price\ntea,3\n", "line 2 looks like a title"),
+        ("Price list\nname;price\ntea;3\n", "title above the header"),
+        ("Prices, May\nname,price,unit\ntea,3,kg\n", "title above the header"),
+        ("name,price,\ntea,3,kg\n", "line 2 has text in a column without a name"),
+        ("k\0,\0v\0\n\0", "line 1 holds a NUL"),
+    ] {
+        let error = loaded_as(Some(FileFormat::Csv), file.as_bytes()).1.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn native_format_takes_any_bytes_but_says_so() {
+    let (mut cluster, result) = loaded(b"a\t1\nJos\xe9\t\0\n");
+    assert!(result.unwrap().notes[0].contains("1 line as raw bytes, from line 2"));
+    assert_eq!(dumped(&mut cluster, None).0, b"\t\"Jos\\xe9\"\t\"\\x00\"\na\t1\n");
+}
+
+#[test]
+fn formulas_are_guarded_and_restored() {
+    let native = "=a\t-5\nb\t+1.5e3\nc\t-inf\nd\t'@x\ne\t'x\nf\t'-5\n";
+    let (file, size) = dumped(&mut loaded(native.as_bytes()).0, Some(FileFormat::Csv));
+    let expected = "key,value\n'=a,-5\nb,+1.5e3\nc,'-inf\nd,''@x\ne,'x\nf,''-5\n";
+    assert_eq!((str::from_utf8(&file).unwrap(), size.guarded), (expected, 4));
+
+    assert_eq!(contents(Some(FileFormat::Csv), &file), native);
+    let notes = loaded_as(Some(FileFormat::Csv), &file).1.unwrap().notes;
+    assert!(notes.concat().contains("running 4 cells"), "{notes:?}");
+    // Another program's apostrophe before a number stays.
+    assert_eq!(contents(Some(FileFormat::Csv), b"k,v\na,'-5\n"), "a\t'-5\n");
+}
+
+/// `kvsim dump` wrote this at 07cb8f72, with raw bytes on its plain lines.
+#[test]
+fn released_dump_loads_exactly() {
+    let file = b"\0a\t\0\n \t\n\"q\"\t\"\\n\t \n\t\"r\"\t\"1\\r\"\n\xe9\0\t\xff\xfe\n";
+    let (mut cluster, result) = loaded(file);
+    let pairs: [(&[u8], &[u8]); 5] = [
+        (b"\0a", b"\0"),
+        (b" ", b""),
+        (b"\"q\"", b"\"\\n\t "),
+        (b"r", b"1\r"),
+        (b"\xe9\0", b"\xff\xfe"),
+    ];
+    assert_eq!(result.unwrap().keys, 5);
+    for (key, value) in pairs {
+        assert_eq!(read(&mut cluster, key).value.as_deref(), Some(value));
+    }
+}
