@@ -72,7 +72,9 @@ fn every_command() -> String {
         !["exit", "benchmark", "advance", "wait", "clients", "fill", "pause", "kill"]
             .contains(&name)
     };
-    let specs = SPECS.iter().filter(|spec| is_quick(spec.name));
+    // Without its argument, each of these would end the script.
+    let uses_file = |name| ["dump", "load", "save", "source"].contains(&name);
+    let specs = SPECS.iter().filter(|spec| is_quick(spec.name) && !uses_file(spec.name));
     // An example may leave a transaction open.
     let commands = specs.map(|spec| format!("{}; {}; abort", spec.name, spec.example));
     let mistakes = "get a --via @last; kill n; pause n; addnode n --weight 2; removenode m n; \

@@ -1,7 +1,8 @@
 //! Refuses a `load` that would replace a different value. A row that the store already has is no
 //! conflict, so an interrupted `load` can be repeated.
 
-use kvsim_core::types::{Diagnostic, ErrorCode, Key, Value};
+use kvsim_core::types::{Diagnostic, ErrorCode, Key, Level, Value};
+use kvsim_sim::api::RequestOptions;
 
 use super::{Load, stopped_early};
 use crate::command::bulk::input::Pair;
@@ -83,11 +84,14 @@ fn read_chunk(
         load.refuse_row(pair.line, "", cause.context(format!("cannot read the key '{key}'")))
     };
 
+    // The level of `load` is that of its puts, and Valkey reads at no level above one.
+    let level = load.options.level.filter(|level| *level == Level::One);
+
     // Gets would take virtual time, so the simulator looks into its nodes.
     if let Some(cluster) = backend.simulator() {
         for pair in chunk {
             let key = Key::new(&pair.key).expect("the limits have been checked");
-            let Some(stored) = cluster.inspect().newest_value(&key, load.options.level) else {
+            let Some(stored) = cluster.inspect().newest_value(&key, level) else {
                 let cause = Diagnostic::new(ErrorCode::Unavailable, "too few replicas can answer")
                     .hint("see `nodes`, or add `--overwrite` to write without reading");
                 return Err(unreadable(pair, cause));
@@ -98,8 +102,9 @@ fn read_chunk(
     }
 
     let keys: Vec<Vec<u8>> = chunk.iter().map(|pair| pair.key.clone()).collect();
+    let options = RequestOptions { level, ..load.options.clone() };
     let mut done = 0;
-    let result = read_keys(backend, &keys, load.options, &mut |_| {}, |read| {
+    let result = read_keys(backend, &keys, &options, &mut |_| {}, |read| {
         compare(&chunk[done], read.value.map(|value| (value, read.ttl.is_some())));
         done += 1;
         Ok(())
