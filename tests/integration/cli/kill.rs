@@ -220,7 +220,8 @@ fn acknowledged_load_survives_sigkill() {
 fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
     let mut child = Command::new(env!("CARGO_BIN_EXE_kvsim"))
         .current_dir(folder)
-        .args(["-c", "load next.tsv", "--data-dir", "d", "--format", "json", "--max-value", "2MiB"])
+        .args(["-c", "load next.tsv --overwrite"])
+        .args(["--data-dir", "d", "--format", "json", "--max-value", "2MiB"])
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
