@@ -115,11 +115,17 @@ pub fn judge_redo(bytes: &[u8]) {
     let file = files.path().join("pairs.tsv");
     std::fs::write(&file, "k1\t7\nk5\t8\n").unwrap();
 
-    let mut lines = Vec::new();
+    let load = format!("load '{}' --overwrite", file.display());
+    let dump = format!("dump '{}'", file.with_extension("dump").display());
+
+    // On a directory, a failed command on a file would end the script. So these come first there,
+    // before any fault.
+    let mut lines = if has_directory { vec![load.clone(), dump.clone()] } else { Vec::new() };
     while !supply.is_empty() {
         lines.push(match supply.one_of(FORMS) {
-            "load missing.tsv" => format!("load '{}'", file.display()),
-            "dump missing/file.tsv" => format!("dump '{}'", file.with_extension("dump").display()),
+            form if has_directory && form.contains(" missing") => continue,
+            "load missing.tsv" => load.clone(),
+            "dump missing/file.tsv" => dump.clone(),
             form => command(form, &mut supply),
         });
     }
