@@ -7,7 +7,7 @@
 //! A role is resolved each time that its command runs, because a replay on another shape may give
 //! it to another node. Node names never begin with `@`.
 
-use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
+use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode, LeaderReport, NoLeaderReason};
 
 use crate::command::grammar::{FaultCommand, NodeFault};
 use crate::command::{Command, CommandBackend, CommandError, CommandResult, Response, node_list};
@@ -142,9 +142,10 @@ fn leader(backend: &mut dyn Backend) -> Result<String, CommandError> {
     if let Ok(servers) = backend.servers() {
         return Ok(servers.leader()?);
     }
-    backend.inspection()?.leader_report()?.leader.ok_or_else(|| {
-        let diagnostic = Diagnostic::new(ErrorCode::NoLeader, "no leader is elected");
-        CommandError::Session(diagnostic.hint("run `wait failover`"))
+    let LeaderReport { leader, absence, .. } = backend.inspection()?.leader_report()?;
+    leader.ok_or_else(|| {
+        let reason = absence.unwrap_or_else(|| NoLeaderReason::new("none is elected"));
+        Error::NoLeader(reason).into()
     })
 }
 

@@ -737,10 +737,11 @@ impl Context<'_> {
         if !self.handoff.hints.is_on() {
             return;
         }
-        task.hinted.push(target);
         let Some(entry) = task.written.clone() else { return };
         let put = (task.operation(), (task.id, task.attempt));
-        self.handoff.keep(self.now, self.local, put, target, task.key().clone(), entry);
+        if self.handoff.keep(self.now, self.local, put, target, task.key().clone(), entry) {
+            task.hinted.push(target);
+        }
     }
 
     /// Orders the replicas for a read below a majority, so that they share the reads of a popular

@@ -32,7 +32,8 @@ impl HintedHandoff {
     }
 
     /// Stores `entry` as a hint for `target`, which `put` did not reach. The hint remembers `put`,
-    /// in case `target` [confirms it late](Self::on_late_confirmation).
+    /// in case `target` [confirms it late](Self::on_late_confirmation). Returns false if the hint
+    /// is dropped at once, such as for lack of room.
     pub(super) fn keep(
         &mut self,
         now: &Now,
@@ -41,7 +42,7 @@ impl HintedHandoff {
         target: NodeId,
         key: Key,
         entry: Entry,
-    ) {
+    ) -> bool {
         let end = self.hints.keep(target, key.clone(), entry, put, now.monotonic);
         // The operation may have chosen `target` from an older ring.
         if !local.replica.topology().is_replica(target, key.token()) {
@@ -51,6 +52,7 @@ impl HintedHandoff {
             local.emit(NodeEvent::Hint { target, key, operation: Some(operation), end });
         }
         self.schedule_check(now);
+        end.is_none()
     }
 
     /// Drops the expired hints, and sends those that are due.

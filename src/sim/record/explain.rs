@@ -42,7 +42,9 @@ impl Trace {
         }
 
         let hints = self.latest(usize::MAX, None, Some(Kind::Hint));
-        let hints = hints.into_iter().filter(|event| event.number == id.0);
+        let hints = hints
+            .into_iter()
+            .filter(|event| event.number == id.0 && event.what == EventTopic::HintKept);
         let coordinator_name = match coordinator {
             Some(node) => world.hosts.name(node),
             None => String::new(),

@@ -73,6 +73,8 @@ pub(crate) enum EventTopic {
     TakenOver,
     /// A read has failed to get the replies that it waited for.
     ReadUnanswered,
+    /// A coordinator has stored a hint.
+    HintKept,
     /// A few fixed words, which are only hashed and shown.
     Words(&'static str),
 }
@@ -86,6 +88,7 @@ impl EventTopic {
             EventTopic::Repaired => "repaired",
             EventTopic::TakenOver => "taken over",
             EventTopic::ReadUnanswered => "failed",
+            EventTopic::HintKept => "kept",
             EventTopic::Words(words) => words,
         }
     }

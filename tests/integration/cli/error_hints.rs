@@ -512,6 +512,14 @@ fn e204_hint_ends_latency_of_flag() {
 }
 
 #[test]
+fn e204_hint_gives_the_role_of_leader_a_node() {
+    followed(&["--latency", "300ms"], "", "kill @leader", "KV-E204");
+    for setup in ["kill @leader", "pause all", "kill node1 node2; advance 10s"] {
+        followed(&[], setup, "slow @leader 2x", "KV-E204");
+    }
+}
+
+#[test]
 fn e202_hint_ends_every_fault_of_a_replica() {
     for setup in ["kill node2; partition node2", "disk node2 full; kill node2", "slow node1 9999x"]
     {

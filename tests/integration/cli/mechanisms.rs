@@ -65,6 +65,14 @@ fn without_hints_none_is_kept_or_promised() {
 }
 
 #[test]
+fn hint_without_room_is_not_promised() {
+    // Each of the two coordinators has room for 10,000 hints.
+    let script = "kill node3; wait failover; fill 25000; put a 1; explain put b 1";
+    let output = text(&run(script, &[]).stdout);
+    assert!(output.contains("(node3 is down)") && !output.contains(" a hint"), "{output}");
+}
+
+#[test]
 fn repair_runs_at_its_period() {
     let script = "kill node3; put a 1; restart node3; advance 70s; metrics";
     for (period, passes) in [("off", 0), ("60s", 1), ("20s", 3)] {

@@ -7,7 +7,6 @@
 use kvsim_core::node::{Durability, NodeEvent};
 use kvsim_core::protocol::agent::{AgentEvent, LeaderTask};
 use kvsim_core::protocol::envelope::Envelope;
-use kvsim_core::protocol::hints::HintOutcome;
 use kvsim_core::protocol::membership::MembershipEvent;
 use kvsim_core::protocol::ring_change::{Change, ChangeOutcome};
 use kvsim_core::types::{NodeId, Partition, Time};
@@ -280,10 +279,9 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
         }
         NodeEvent::Replanned(epoch) => TraceEvent { number: epoch.0, ..at(EventKind::Replan) },
         NodeEvent::Hint { target, ref key, operation, end } => {
-            let what = end.map_or("kept", HintOutcome::name);
             let number = operation.map_or(0, |id| id.0);
             TraceEvent {
-                what: Words(what),
+                what: end.map_or(EventTopic::HintKept, |outcome| Words(outcome.name())),
                 peer: Some(target),
                 key: Some(key.clone()),
                 number,
