@@ -741,6 +741,8 @@ impl Context<'_> {
         let put = (task.operation(), (task.id, task.attempt));
         if self.handoff.keep(self.now, self.local, put, target, task.key().clone(), entry) {
             task.hinted.push(target);
+        } else {
+            task.hint_dropped.push(target);
         }
     }
 

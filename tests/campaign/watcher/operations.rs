@@ -477,7 +477,8 @@ impl Exchange {
 
         let was_asked =
             |node| self.requests.iter().any(|(to, round, _)| *to == node && Some(*round) == last);
-        let is_left_out = |&node: &NodeId| !was_asked(node) && !answer.hinted.contains(node);
+        let got_hint = |node| answer.hinted.contains(node) || answer.hint_dropped.contains(node);
+        let is_left_out = |&node: &NodeId| !was_asked(node) && !got_hint(node);
         let replicas = answer.planned.all_replicas.as_slice();
         if world.config.hints.is_on && replicas.iter().any(is_left_out) {
             return mismatch("a replica without the write and without a hint", "none");

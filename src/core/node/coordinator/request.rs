@@ -93,6 +93,8 @@ pub struct ClientAnswer {
     pub confirmed: NodeList,
     /// The replicas for which a hint is kept.
     pub hinted: NodeList,
+    /// The replicas whose hint was dropped at once, such as for lack of room.
+    pub hint_dropped: NodeList,
     /// The number of distinct versions that a read has seen.
     pub versions_seen: usize,
 }

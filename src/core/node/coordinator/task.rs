@@ -89,6 +89,7 @@ pub struct Task {
     pub(super) planned: PlanSummary,
     pub(super) confirmed: NodeList,
     pub(super) hinted: NodeList,
+    pub(super) hint_dropped: NodeList,
     /// Incremented whenever the replies so far stop counting, such as for a new version or ballot.
     /// Each reply names its attempt, and replies to earlier attempts are ignored.
     pub(super) attempt: u8,
@@ -128,6 +129,7 @@ impl Task {
             },
             confirmed: NodeList::NONE,
             hinted: NodeList::NONE,
+            hint_dropped: NodeList::NONE,
             attempt: 0,
             is_in_ring_change: false,
             is_answered: false,
@@ -196,6 +198,7 @@ impl Task {
             planned: self.planned,
             confirmed: self.confirmed,
             hinted: self.hinted,
+            hint_dropped: self.hint_dropped,
             versions_seen,
         })
     }
