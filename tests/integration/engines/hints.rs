@@ -8,11 +8,22 @@ use serde_json::Value;
 use super::connect::Server;
 use super::{PATIENT, Run};
 
+/// A failure of these ends a script, so each needs a session of its own.
+const USE_FILES: [&str; 4] = ["dump", "load", "save", "source"];
+
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn hints_for_a_guest_name_what_works() {
     let server = Server::redis();
     let mut run = server.run(&format!("{}; remove {}", every_command(), server.address()));
+
+    let folder = tempfile::tempdir().unwrap();
+    for spec in SPECS.iter().filter(|spec| USE_FILES.contains(&spec.name)) {
+        for command in [spec.name, spec.example] {
+            let alone = Run::in_folder(folder.path(), &["--connect", &server.url], command);
+            run.errors.extend(alone.errors);
+        }
+    }
 
     // A store that refuses writes, and then one that does not answer them.
     for (replicas, pause) in [(1, 0), (0, 600_000)] {
@@ -72,9 +83,7 @@ fn every_command() -> String {
         !["exit", "benchmark", "advance", "wait", "clients", "fill", "pause", "kill"]
             .contains(&name)
     };
-    // Without its argument, each of these would end the script.
-    let uses_file = |name| ["dump", "load", "save", "source"].contains(&name);
-    let specs = SPECS.iter().filter(|spec| is_quick(spec.name) && !uses_file(spec.name));
+    let specs = SPECS.iter().filter(|spec| is_quick(spec.name) && !USE_FILES.contains(&spec.name));
     // An example may leave a transaction open.
     let commands = specs.map(|spec| format!("{}; {}; abort", spec.name, spec.example));
     let mistakes = "get a --via @last; kill n; pause n; addnode n --weight 2; removenode m n; \

@@ -118,27 +118,37 @@ pub fn judge_redo(bytes: &[u8]) {
     let load = format!("load '{}' --overwrite", file.display());
     let dump = format!("dump '{}'", file.with_extension("dump").display());
 
-    // On a directory, a failed command on a file would end the script. So these come first there,
-    // before any fault.
-    let mut lines = if has_directory { vec![load.clone(), dump.clone()] } else { Vec::new() };
+    let mut lines = Vec::new();
     while !supply.is_empty() {
         lines.push(match supply.one_of(FORMS) {
-            form if has_directory && form.contains(" missing") => continue,
             "load missing.tsv" => load.clone(),
             "dump missing/file.tsv" => dump.clone(),
             form => command(form, &mut supply),
         });
     }
-    let later = lines.split_off(lines.len() * 3 / 4).join("\n");
-    let earlier = lines.join("\n");
 
-    let run = |trip: &str| {
+    let prepare = || {
         drop(std::fs::remove_file(file.with_extension("dump")));
         let directory = files.path().join("data");
         drop(std::fs::remove_dir_all(&directory));
         let options =
             SessionOptions { directory: has_directory.then_some(directory), ..options.clone() };
         parts("put k1 5", &options);
+        options
+    };
+    // On a directory, a failed command on a file ends the script. Leave out each one that does.
+    let first_to_end_script = |lines: &[String]| {
+        let marked: String = lines.iter().map(|line| format!("{line}\n{MARK}\n")).collect();
+        Some(parts(&marked, &prepare()).len() - 1).filter(|finished| *finished < lines.len())
+    };
+    while has_directory && let Some(index) = first_to_end_script(&lines) {
+        lines.remove(index);
+    }
+    let later = lines.split_off(lines.len() * 3 / 4).join("\n");
+    let earlier = lines.join("\n");
+
+    let run = |trip: &str| {
+        let options = prepare();
         // After the `advance` nothing is left undone, so the trip starts in the present.
         let script =
             format!("{earlier}\nadvance 1s\n{MARK}\n{trip}\n{MARK}\n{later}\n{EVERYTHING}");
