@@ -172,7 +172,7 @@ impl Repl {
             return Ok(flow);
         }
 
-        let file_command = FILE_COMMANDS.into_iter().find(|name| input.name() == Some(name));
+        let file_command = input.find_among(&FILE_COMMANDS);
         let outcome = match &mut self.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut *self.session, input, driver)?,

@@ -7,7 +7,8 @@ pub(crate) fn hidden(message: &str) -> String {
     while let Some((before, after)) = rest.split_once("://") {
         // A password may hold any character, so the login ends at the last `@` of the line. A URL
         // that was abbreviated may have lost its `@`.
-        let line = after.lines().next().unwrap_or_default();
+        let url = &after[..after.floor_char_boundary(MAX_URL_BYTES)];
+        let line = url.lines().next().unwrap_or_default();
         let word = line.split([' ', '`']).next().unwrap_or_default();
         let login = line.split('`').next().unwrap_or_default().rfind('@');
         let cut_off = word.find('…').filter(|_| word.contains(':'));
@@ -19,7 +20,8 @@ pub(crate) fn hidden(message: &str) -> String {
             rest = &after[end..];
         }
 
-        let end = rest.find([' ', '\'', '`', '\n']).unwrap_or(rest.len());
+        let url = &rest[..rest.floor_char_boundary(MAX_URL_BYTES)];
+        let end = url.find([' ', '\'', '`', '\n']).unwrap_or(url.len());
         if let Some((address, _)) = rest[..end].split_once('?') {
             result += address;
             result += "?***";
@@ -28,3 +30,6 @@ pub(crate) fn hidden(message: &str) -> String {
     }
     result + rest
 }
+
+/// Bounds each search, or a line with many URLs would take quadratic time.
+const MAX_URL_BYTES: usize = 2_048;

@@ -1,4 +1,4 @@
-//! The script header: a leading comment such as `# with: --nodes 5`, which describes the cluster to
+//! The script header: leading comments such as `# with: --nodes 5`, which describe the cluster to
 //! run on.
 //!
 //! It takes every [setting](super::settings), and nothing else: only the user can choose the data
@@ -26,16 +26,16 @@ pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<Overrides, S
     let Ok(reader) = decoding::decoded(BufReader::new(file.take(MAX_HEADER))) else {
         return Ok(Overrides::default());
     };
+    let mut flags = String::new();
     for line in decoding::script_lines(reader).map_while(Result::ok) {
         let line = String::from_utf8_lossy(line.trim_ascii());
-        if let Some(flags) = directive::text_after("# with:", &line) {
-            return read(flags, access);
-        }
-        if !line.starts_with('#') && !line.is_empty() {
+        if let Some(more) = directive::text_after("# with:", &line) {
+            flags.extend([more, " "]);
+        } else if !line.starts_with('#') && !line.is_empty() {
             break;
         }
     }
-    Ok(Overrides::default())
+    read(&flags, access)
 }
 
 /// Parses the flags that follow `# with:`. The header is part of the script, so it may read only

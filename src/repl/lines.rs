@@ -52,6 +52,8 @@ pub struct Script {
     pub access: FileAccess,
     /// A blocking iterator over the lines.
     pub input: ScriptLines,
+    /// True for a regular file, whose header can be read before the script runs.
+    pub is_file: bool,
     /// For standard input, a second sender of the reading thread's channel. The Ctrl-C handler uses
     /// it to end the wait for the next line.
     pub waker: Option<SyncSender<NextLines>>,
@@ -75,6 +77,7 @@ impl Script {
             name: "-c".to_owned(),
             access: FileAccess::for_script(None, is_trusted),
             input: numbered(available_lines(Cursor::new(text.to_owned()))),
+            is_file: false,
             waker: None,
         }
     }
@@ -95,6 +98,7 @@ impl Script {
             name: "standard input".to_owned(),
             access: FileAccess::for_script(None, is_trusted || is_typed),
             input: numbered(Box::new(batches.flat_map(script_lines))),
+            is_file: false,
             waker: Some(waker),
         }
     }
@@ -111,7 +115,7 @@ impl Script {
             // Reads from a pipe or device may block.
             Box::new(decoded_batches(file).flat_map(script_lines))
         };
-        Ok(Script { name, access, input: numbered(input), waker: None })
+        Ok(Script { name, access, input: numbered(input), is_file: is_regular, waker: None })
     }
 }
 

@@ -146,7 +146,9 @@ fn run_lines(
     script: Script,
     outer: &mut dyn Driver,
 ) -> Result<Flow, CommandError> {
-    let Script { name, access, input, .. } = script;
+    let Script { name, access, input, is_file, .. } = script;
+    // The cluster has opened by now, so only the header of a file can have been applied to it.
+    let mut is_header = is_file;
     let has_data_dir =
         repl.session.simulation().is_some_and(|simulation| simulation.data_dir().is_some());
     // Only a trusted script may delete a data directory.
@@ -173,8 +175,17 @@ fn run_lines(
             comments.narrate(repl, &access);
         }
 
-        if is_comment_or_blank && directive::count("# chapter:", &String::from_utf8_lossy(text)) > 0
-        {
+        let is_directive = |mark| {
+            is_comment_or_blank && directive::count(mark, &String::from_utf8_lossy(text)) > 0
+        };
+        is_header &= is_comment_or_blank;
+        if !is_header && chapters < 2 && is_directive("# with:") {
+            repl.console.output.note(&format!(
+                "line {number} is ignored, because `# with:` applies only at the top of a file for \
+                 `kvsim run FILE`"
+            ));
+        }
+        if is_directive("# chapter:") {
             chapters += 1;
             if chapters == 2 {
                 repl.console.output.note(

@@ -230,7 +230,13 @@ impl Template {
         let lines = self.filled_lines(sweep, values);
         let input = lines.into_iter().map(|bytes| Ok(ScriptLine { bytes, has_next: true }));
         let Template { name, access, .. } = self;
-        Script { name: name.clone(), access: access.clone(), input: Box::new(input), waker: None }
+        Script {
+            name: name.clone(),
+            access: access.clone(),
+            input: Box::new(input),
+            is_file: true,
+            waker: None,
+        }
     }
 
     fn filled_lines(&self, sweep: &Sweep, values: &[&str]) -> Vec<Vec<u8>> {

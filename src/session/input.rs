@@ -14,7 +14,8 @@ use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
 use crate::command::grammar::{self, SessionCommand, Spec, TransactionCommand};
 use crate::command::parse::parse_guess;
 use crate::command::{
-    Command, CommandError, ParsedCommand, UsageError, escape, parse, split, step_text, suggest,
+    Command, CommandError, ParsedCommand, UsageError, escape, parse, passwords, split, step_text,
+    suggest,
 };
 
 /// A statement, with its command or the reason why it must not run.
@@ -78,6 +79,9 @@ impl Input {
             Ok(parsed) => return Input { typed: text.into(), parsed: Ok(parsed) },
             Err(error) => error,
         };
+        // A guess such as `connect URL` would bring its password into a saved page.
+        let is_guess = matches!(error, UsageError::UnknownCommand { .. });
+        let text = if is_guess { passwords::hidden(&text) } else { text };
         let step = LostStep::from_line(&text, Some(ErrorCode::Usage));
         let name = error.command().map(str::to_owned);
         Input {
@@ -112,6 +116,19 @@ impl Input {
     /// Returns the command, unless the statement is refused.
     pub fn command(&self) -> Option<&Command> {
         self.parsed.as_ref().ok().map(|parsed| &parsed.command)
+    }
+
+    /// Returns the first of the commands `names` that the statement is, or was probably meant to be.
+    /// A line that cannot be split may hold several.
+    pub fn find_among(&self, names: &[&str]) -> Option<&'static str> {
+        let is_named = |name: &&str| names.contains(name);
+        if let Ok(parsed) = &self.parsed {
+            return Some(parsed.spec.name).filter(is_named);
+        }
+        let statements = self.typed.text.split([';', '\n']);
+        let words = statements.filter_map(|statement| statement.split_whitespace().next());
+        let specs = words.filter_map(|word| grammar::find(word).or_else(|| guess_command(word)));
+        specs.map(|spec| spec.name).find(is_named)
     }
 
     /// Returns the name that JSON gives the command.

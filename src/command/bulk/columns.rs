@@ -25,7 +25,7 @@ pub struct Columns {
 impl Columns {
     /// Finds the columns that `layout` asks for in the `first` row, which begins on `line`.
     pub fn choose(line: u64, first: &[&str], layout: &FileLayout) -> Result<Columns, FileProblem> {
-        // This may be a native dump with a .csv extension.
+        // `dump - > keys.csv` writes such a file too, and its first line is a key, not a header.
         if layout.format.is_none() && first.iter().any(|cell| cell.contains('\t')) {
             let remedy =
                 "add `--as tsv` or `--as csv`, or rename the file to .tsv if kvsim wrote it";
@@ -91,6 +91,22 @@ impl Columns {
             return Err(FileProblem { problem, remedy });
         }
         Ok(Columns { names, width, header_line, key, value })
+    }
+
+    /// Fails if the `row` after the header names a key and a value, and the header does not.
+    pub fn check_no_title(&self, line: u64, row: &[&str]) -> Result<(), FileProblem> {
+        let header: Vec<&str> = self.names.iter().map(String::as_str).collect();
+        let is_header = |cells: &[&str]| {
+            let has = |name| cells.iter().any(|cell| cell.trim().eq_ignore_ascii_case(name));
+            has("key") && has("value")
+        };
+        match self.header_line {
+            Some(first) if is_header(row) && !is_header(&header) => Err(FileProblem {
+                problem: format!("line {first} looks like a title, and line {line} like a header"),
+                remedy: "delete the lines above the header, or name the columns `key` and `value`",
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the key and the value of the row that begins on `line`.

@@ -8,6 +8,8 @@ use super::input::{FileProblem, Input, Pair, Row, Rows, bad_line};
 use crate::command::escape;
 use crate::command::grammar::FileLayout;
 
+pub const ARRAY_REMEDY: &str = "convert a JSON array to JSON Lines with `jq -c '.[]'`";
+
 pub struct JsonReader {
     input: Input,
     key_field: String,
@@ -63,8 +65,13 @@ impl JsonReader {
     }
 
     fn invalid_json(&self) -> FileProblem {
+        let number = self.input.line_number;
+        if self.input.line.trim_ascii_start().starts_with(b"[") {
+            let problem = format!("line {number} begins a JSON array, and not an object");
+            return FileProblem { problem, remedy: ARRAY_REMEDY };
+        }
         FileProblem {
-            problem: format!("line {} is not a valid JSON object", self.input.line_number),
+            problem: format!("line {number} is not a valid JSON object"),
             remedy: "fix the line, or rename the file to .tsv if tabs separate its keys and values",
         }
     }

@@ -16,6 +16,7 @@
 use kvsim_core::types::{Duration, Key};
 
 use super::input::{FileProblem, Input, Pair, Row, Rows, ZIP_MARK, bad_line};
+use super::json_lines::ARRAY_REMEDY;
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{decoding, escape, units};
 
@@ -40,6 +41,8 @@ pub struct LineReader {
 struct Quirks {
     /// The number of plain lines with a cell in double quotes.
     quoted_cells: u64,
+    /// The number of plain lines with more than two cells.
+    wide_lines: u64,
     /// The number of lines that are not text.
     binary_lines: u64,
     first_binary_line: Option<u64>,
@@ -95,17 +98,25 @@ impl Rows for LineReader {
     }
 
     fn notes(&self) -> Vec<String> {
-        let Quirks { quoted_cells, binary_lines, first_binary_line, header_line } = self.quirks;
+        let Quirks { quoted_cells, wide_lines, binary_lines, first_binary_line, header_line } =
+            self.quirks;
         let mut notes = Vec::new();
         if let Some(line) = header_line {
             notes.push(format!(
-                "line {line} was stored as a key (if it is a header, add `--as tsv`)"
+                "line {line} was stored as a key (if it is a header, delete it and add `--as tsv`)"
             ));
         }
         if quoted_cells > 0 {
             let lines = counted(quoted_cells, "line");
             notes.push(format!(
-                "kept the quotes in {lines} (if a spreadsheet wrote them, add `--as tsv`)"
+                "kept the quotes in {lines} (if a spreadsheet wrote them, delete these keys and \
+                 add `--as tsv`)"
+            ));
+        } else if wide_lines > 0 {
+            let lines = counted(wide_lines, "line");
+            notes.push(format!(
+                "kept the further tabs of {lines} in the value (if the file is a table, delete \
+                 these keys and add `--as tsv`)"
             ));
         }
         if let Some(first) = first_binary_line {
@@ -121,12 +132,17 @@ impl Rows for LineReader {
 
 impl Quirks {
     fn note(&mut self, number: u64, line: &[u8], is_first: bool) {
-        if is_first && line.eq_ignore_ascii_case(b"key\tvalue") {
+        if is_first
+            && [b"key\tvalue", b"value\tkey"].iter().any(|it| line.eq_ignore_ascii_case(*it))
+        {
             self.header_line = Some(number);
         }
         let is_plain = !line.starts_with(b"\t");
         if is_plain && line.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")) {
             self.quoted_cells += 1;
+        }
+        if is_plain && memchr::memchr_iter(b'\t', line).nth(1).is_some() {
+            self.wide_lines += 1;
         }
         if decoding::text(line).is_err() {
             self.binary_lines += 1;
@@ -140,7 +156,7 @@ fn other_format_hint(is_first: bool, line: &[u8], quirks: &Quirks) -> Option<&'s
     if is_first && line.starts_with(b"{") {
         Some("if the file is JSON Lines, add `--as jsonl`")
     } else if is_first && line.starts_with(b"[") {
-        Some("convert a JSON array to JSON Lines with `jq -c '.[]'`")
+        Some(ARRAY_REMEDY)
     } else if is_first && line.iter().any(|byte| b",;|".contains(byte)) {
         Some("if the file is CSV, add `--as csv`")
     } else if quirks.binary_lines > 0 {

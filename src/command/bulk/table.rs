@@ -6,6 +6,7 @@
 //! value from the [`Columns`] that the first row has defined.
 
 use std::io::{self, Read};
+use std::mem;
 
 use csv::{QuoteStyle, StringRecord};
 
@@ -26,6 +27,8 @@ pub struct TableReader {
     layout: FileLayout,
     /// Set when the first row is read.
     columns: Option<Columns>,
+    /// True once a row has followed the first.
+    has_second_row: bool,
     /// The number of cells that have lost the apostrophe in front of a formula.
     unguarded: u64,
 }
@@ -66,7 +69,16 @@ impl TableReader {
             .from_reader(RowSource::default());
         let cells = StringRecord::new();
         let layout = layout.clone();
-        TableReader { input, parser, cells, delimiter, layout, columns: None, unguarded: 0 }
+        TableReader {
+            input,
+            parser,
+            cells,
+            delimiter,
+            layout,
+            columns: None,
+            has_second_row: false,
+            unguarded: 0,
+        }
     }
 
     /// Reads the text of the row that begins with the current line.
@@ -127,6 +139,9 @@ impl Rows for TableReader {
             |cell| formula::unguarded(cell).inspect(|_| self.unguarded += 1).unwrap_or(cell);
         let cells: Vec<&str> = self.cells.iter().map(unguard).collect();
         if let Some(columns) = &self.columns {
+            if !mem::replace(&mut self.has_second_row, true) {
+                columns.check_no_title(line, &cells)?;
+            }
             return Ok(Some(columns.pair(line, &cells).into()));
         }
 

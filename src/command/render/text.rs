@@ -273,8 +273,8 @@ fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
     }
     if guarded > 0 {
         out.line(&format!(
-            "Put an apostrophe before {} that a spreadsheet would run. `load` removes it, and a \
-             .jsonl file has the exact text for other programs.",
+            "Put an apostrophe before {} that a spreadsheet would run. `load` removes it from a \
+             .csv file or with `--as`, and a .jsonl file has the exact text for other programs.",
             counted(guarded, "cell")
         ));
     }

@@ -168,3 +168,24 @@ fn history_has_consistent_stand_ins() {
         assert!(saved.contains(&format!(r#""key":"{key}","value":{value}"#)), "{saved}");
     }
 }
+
+#[test]
+fn mistyped_backup_ends_a_script_on_kept_data() {
+    let folder = tempfile::tempdir().unwrap();
+    for backup in
+        ["dump \"a b.tsv", "dump \"C:\\users\"", "count; dump a.tsv; get \"x", "dupm a.tsv"]
+    {
+        let script = format!("put a 1\n{backup}\nclear --data --yes");
+        let output = said(folder.path(), &["--data-dir", "d", "-c", &script]);
+        assert!(output.contains("because `dump` has failed"), "{output}");
+        assert_eq!(said(folder.path(), &["count", "--data-dir", "d"]), "1\n");
+    }
+}
+
+#[test]
+fn saved_page_has_no_password_of_a_guess() {
+    let folder = tempfile::tempdir().unwrap();
+    said(folder.path(), &["-c", "connect redis://me:hunter2@127.0.0.1:1; put a 1; save p.html"]);
+    let page = fs::read_to_string(folder.path().join("p.html")).unwrap();
+    assert!(page.contains("redis://***@127.0.0.1:1") && !page.contains("hunter2"));
+}

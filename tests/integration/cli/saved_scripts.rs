@@ -69,3 +69,14 @@ fn directives_ignore_letter_case_and_spaces() {
         }
     }
 }
+
+#[test]
+fn no_with_line_is_ignored_silently() {
+    let script = b"# with: --nodes 5\n# with: --replicas 2\ncount\n# with: --seed 2\n";
+    let from_file = said(&["run", "s.kvsim"], script);
+    assert!(from_file.contains("Simulating 5 nodes in memory (2 replicas"), "{from_file}");
+    for (output, lines) in [(from_file, "4"), (said(&["run", "-"], script), "124")] {
+        let notes = output.lines().filter(|line| line.contains("is ignored"));
+        assert_eq!(notes.map(|note| &note["note: line ".len()..][..1]).collect::<String>(), lines);
+    }
+}

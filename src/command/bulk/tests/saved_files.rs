@@ -121,3 +121,27 @@ fn released_dump_loads_exactly() {
         assert_eq!(read(&mut cluster, key).value.as_deref(), Some(value));
     }
 }
+
+#[test]
+fn json_array_is_named_as_the_cause() {
+    for file in ["[{\"key\":\"a\",\"value\":1}]", "[\n  {\"key\":\"a\",\"value\":1}\n]\n"] {
+        let error = loaded_as(Some(FileFormat::JsonLines), file.as_bytes()).1.unwrap_err();
+        assert!(error.to_string().contains("line 1 begins a JSON array"), "{error}");
+    }
+}
+
+#[test]
+fn title_with_two_cells_is_named_as_the_cause() {
+    let file = b"Prices,May\nvalue,key\n3,tea\n";
+    let error = loaded_as(Some(FileFormat::Csv), file).1.unwrap_err().to_string();
+    assert!(error.contains("line 1 looks like a title, and line 2 like a header"), "{error}");
+    assert_eq!(contents(Some(FileFormat::Csv), b"key,value\nkey,value\n"), "key\tvalue\n");
+}
+
+#[test]
+fn table_in_the_native_format_gets_a_note() {
+    for file in ["Value\tKey\n1\ta\n", "Name\tNote\tCity\nZoe\t1\tRome\n"] {
+        let notes = loaded_as(None, file.as_bytes()).1.unwrap().notes;
+        assert!(matches!(&notes[..], [note] if note.contains("add `--as tsv`")), "{notes:?}");
+    }
+}
