@@ -10,7 +10,9 @@
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode, LeaderReport, NoLeaderReason};
 
 use crate::command::grammar::{FaultCommand, NodeFault};
-use crate::command::{Command, CommandBackend, CommandError, CommandResult, Response, node_list};
+use crate::command::{
+    Command, CommandBackend, CommandError, CommandResult, Hints, Response, node_list,
+};
 
 /// The state that the roles of a session depend on, besides its cluster.
 #[derive(Default)]
@@ -136,7 +138,7 @@ fn unresolved(role: &str, reason: &str, hint: &str) -> CommandError {
     CommandError::Session(Diagnostic::new(ErrorCode::UnknownNode, message).hint(hint))
 }
 
-fn leader(backend: &mut dyn Backend) -> Result<String, CommandError> {
+fn leader(backend: &mut dyn CommandBackend) -> Result<String, CommandError> {
     // Prefer `servers`, which only a real store has. It does not wait for a node that is known to
     // be paused.
     if let Ok(servers) = backend.servers() {
@@ -145,7 +147,7 @@ fn leader(backend: &mut dyn Backend) -> Result<String, CommandError> {
     let LeaderReport { leader, absence, .. } = backend.inspection()?.leader_report()?;
     leader.ok_or_else(|| {
         let reason = absence.unwrap_or_else(|| NoLeaderReason::new("none is elected"));
-        Error::NoLeader(reason).into()
+        CommandError::with_hints(Error::NoLeader(reason), &Hints::new(backend))
     })
 }
 

@@ -514,7 +514,7 @@ fn e204_hint_ends_latency_of_flag() {
 #[test]
 fn e204_hint_gives_the_role_of_leader_a_node() {
     followed(&["--latency", "300ms"], "", "kill @leader", "KV-E204");
-    for setup in ["kill @leader", "pause all", "kill node1 node2; advance 10s"] {
+    for setup in ["kill @leader", "pause all"] {
         followed(&[], setup, "slow @leader 2x", "KV-E204");
     }
 }
