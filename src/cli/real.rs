@@ -39,7 +39,6 @@ pub(super) fn run_connected(
     settings: &EngineSettings,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    let settings = &EngineSettings { only_reads: options.only_reads, ..settings.clone() };
     let (repl, _) = open_session(options, options.printer(), || connect(url, settings))?;
     repl.run(options)
 }

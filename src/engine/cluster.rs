@@ -64,8 +64,6 @@ pub struct EngineSettings {
     pub timeout: Duration,
     /// Settings of the engine's own program, by name.
     pub options: Vec<(String, String)>,
-    /// True if the session will change no key.
-    pub only_reads: bool,
     /// kvsim's space quota on an external cluster, in bytes.
     pub room: Option<u64>,
 }

@@ -46,7 +46,7 @@ use std::sync::atomic::AtomicBool;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::discovery::{FOUNDER, UndecidedPeers};
-pub(crate) use self::flags::{ClientFlags, parse_peer};
+pub(crate) use self::flags::{ClientFlags, DEFAULT_PEERS, parse_peer};
 use self::http::{HttpClient, NoResponse};
 pub(crate) use self::http::{
     MAX_BATCH, NodeRequest, NodeResponse, never_connected, peer_agent, peer_config, sender_agent,

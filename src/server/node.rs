@@ -11,9 +11,9 @@
 //!
 //! # A new node
 //! Without a data directory and without `--join`, a node is *undecided*: it writes nothing, and
-//! looks empty. A write or another node's `--join` makes it found a cluster, and `kvsim client`
-//! tells it to found or join one. The main thread takes these [decisions](Decision) one at a time,
-//! and the first that succeeds is final: a node never changes its cluster.
+//! serves no keys. Another node's `--join` makes it found a cluster, and `kvsim client` tells it to
+//! found or join one. The main thread takes these [decisions](Decision) one at a time, and the
+//! first that succeeds is final: a node never changes its cluster.
 //!
 //! ```text
 //!           +--> Undecided --founds--------+
@@ -78,7 +78,7 @@ pub struct NodeFlags {
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     pub id: Option<String>,
 
-    /// A node of the cluster to join. Without it, a new node waits for `kvsim client` or a write
+    /// A node of the cluster to join. Without it, a new node waits for `kvsim client`
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub join: Option<String>,
 
@@ -246,7 +246,7 @@ fn await_decision(
     startup: &Startup,
     inputs: &Receiver<NodeInput>,
 ) -> Result<(NodeLoop, Decision), NodeError> {
-    info!("waiting for `kvsim client` or a write, because this node is not in a cluster yet");
+    info!("waiting for `kvsim client`, because this node is not in a cluster yet");
     startup.phase.send_replace(Phase::Undecided);
 
     loop {

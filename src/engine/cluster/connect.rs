@@ -33,9 +33,7 @@ impl EngineCluster {
         if !url.is_foreign() {
             // The addresses were validated when the URL was parsed.
             let peers = url.addresses.iter().filter_map(|it| parse_peer(it).ok()).collect();
-            let undecided =
-                if settings.only_reads { UndecidedPeers::Ignore } else { UndecidedPeers::LeaveOut };
-            return EngineCluster::connect_as_operator(peers, undecided, settings);
+            return EngineCluster::connect_as_operator(peers, UndecidedPeers::LeaveOut, settings);
         }
 
         let (default_user, default_password) = login;

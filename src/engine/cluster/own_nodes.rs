@@ -16,7 +16,7 @@ use crate::engine::live::{Baseline, ClientSettings, LiveClient, NodeAddr, Undeci
 use crate::engine::workload::SharedHistory;
 
 impl EngineCluster {
-    /// Connects to external kvsim nodes, and founds a cluster if none of them is in one.
+    /// Connects to external kvsim nodes.
     pub(crate) fn connect_as_operator(
         peers: Vec<NodeAddr>,
         undecided: UndecidedPeers,

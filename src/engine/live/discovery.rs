@@ -30,12 +30,10 @@ use crate::quoting::shell_word;
 /// What a client does with the undecided peers of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum UndecidedPeers {
-    /// Tells them to join, as `kvsim client` does.
+    /// Tells them to found or join one, as `kvsim client` does.
     Join,
     /// Leaves them undecided, as `--connect` does.
     LeaveOut,
-    /// Does not even let one of them found a cluster, because the client only reads.
-    Ignore,
 }
 
 impl LiveClient {
@@ -218,11 +216,14 @@ impl Survey {
         let rings = self.peers.iter().filter_map(|peer| RoutingTable::read(&peer.ring));
         rings.max_by_key(|ring| ring.epoch).ok_or_else(|| {
             let nodes: Vec<NodeAddr> = self.peers.iter().map(|peer| peer.node.clone()).collect();
-            unanswered(
-                format!("no reachable node has joined a ring (tried {})", addresses(&nodes)),
-                "form a cluster with `kvsim client`, wait until they have joined, or connect to \
-                 other nodes",
-            )
+            let peers: Vec<&str> = nodes.iter().map(|node| &*node.address).collect();
+            let advice = format!(
+                "if they had a cluster, they have started in the wrong directory; if they are new, \
+                 run `kvsim client --peers {}`, or wait until they have joined",
+                shell_word(&peers.join(","))
+            );
+            let tried = addresses(&nodes);
+            unanswered(format!("no reachable node has joined a ring (tried {tried})"), &advice)
         })
     }
 }
@@ -263,19 +264,20 @@ impl Formation {
             return Step::Wait(if may_be_stuck { STUCK_JOIN_TIMEOUT } else { JOIN_TIMEOUT });
         }
 
+        if self.undecided == UndecidedPeers::LeaveOut {
+            return Step::Done;
+        }
         let mut untold = survey.peers.iter().filter(|it| !self.told.contains_key(&it.node.address));
         let Some(next) = untold.find(|peer| peer.status.is_undecided()) else { return Step::Done };
 
         // A node that is leaving or stopping may soon be gone, so prefer one that is up.
         let members = survey.peers.iter().filter(|peer| peer.status.cluster.is_some());
         let decision = match members.min_by_key(|peer| peer.status.state != NodeState::Up) {
-            None if self.told.is_empty() && self.undecided != UndecidedPeers::Ignore => {
-                Decision::Found
-            }
-            Some(Peer { node, status, .. }) if self.undecided == UndecidedPeers::Join => {
+            Some(Peer { node, status, .. }) => {
                 Decision::Join { contact: node.address.clone(), cluster: status.cluster }
             }
-            _ => return Step::Done,
+            None if self.told.is_empty() => Decision::Found,
+            None => return Step::Done,
         };
         Step::Tell(next.node.clone(), decision)
     }
@@ -346,3 +348,27 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// the user may have come to remove it.
 const STUCK_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests {
+    use super::super::messages::tests::status;
+    use super::super::parse_peer;
+    use super::super::tests::ring;
+    use super::*;
+
+    #[test]
+    fn silent_peer_is_tolerated_only_beside_a_cluster_of_several() {
+        let members = [("a", "127.0.0.1:1"), ("b", "127.0.0.1:2")];
+        for (count, is_tolerated) in [(0, false), (1, false), (2, true)] {
+            let peer = Peer {
+                node: parse_peer("127.0.0.1:1").unwrap(),
+                status: serde_json::from_value(status()).unwrap(),
+                ring: serde_json::from_str(&ring(1, &members[..count])).unwrap(),
+            };
+            let mut survey = Survey { peers: vec![peer], ..Survey::default() };
+            assert!(survey.check_silent_peers().is_ok());
+            survey.silent.push(parse_peer("127.0.0.1:3").unwrap());
+            assert_eq!(survey.check_silent_peers().is_ok(), is_tolerated, "{count}");
+        }
+    }
+}

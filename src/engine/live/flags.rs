@@ -66,7 +66,7 @@ fn is_host(host: &str) -> bool {
 }
 
 /// The addresses used in the guide.
-const DEFAULT_PEERS: &str = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083";
+pub(crate) const DEFAULT_PEERS: &str = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083";
 
 #[cfg(test)]
 mod tests {

@@ -92,7 +92,7 @@ fn contact(name: &str, address: &str) -> NodeAddr {
 }
 
 /// A page of the ring of nodes called so, in order.
-fn ring(epoch: u64, nodes: &[(&str, &str)]) -> String {
+pub(super) fn ring(epoch: u64, nodes: &[(&str, &str)]) -> String {
     let members = (1..).zip(nodes).map(|(number, (name, address))| {
         json!({
             "node": name,

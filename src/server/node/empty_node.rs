@@ -1,23 +1,24 @@
 //! The responses of a process that runs no node yet, because it is undecided or has only asked to
-//! join. It has no cluster, no members and no keys.
+//! join. It has no cluster and no members, and serves no keys: it may be a member that has started
+//! without its files.
 
 use kvsim_core::node::NodeOutage;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::store::StoreCounters;
-use kvsim_core::types::{Epoch, Unchanged};
+use kvsim_core::types::Epoch;
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
-use kvsim_sim::api::{
-    Error, KeyAction, KeyRequest, NodeState, OpReport, ReadReport, TransactionReport,
-};
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode, NodeState};
 
 use super::NodeSettings;
 use crate::command::Hints;
+use crate::engine::live::DEFAULT_PEERS;
 use crate::engine::live::messages::{EndedOperations, RingPage, StatusPage};
+use crate::quoting::shell_word;
 use crate::server::service::Phase;
 
 /// What a process knows about itself before it is in a cluster.
 pub struct EmptyNode {
-    pub name: String,
+    name: String,
     address: String,
     /// The ring settings of the cluster that it would found.
     topology: Topology,
@@ -74,18 +75,18 @@ impl EmptyNode {
         Recording::from_state(title, vec![RecordedEvent::ring(&self.topology)])
     }
 
-    /// Answers a get or a read-only transaction.
-    pub fn read(request: &KeyRequest) -> Result<OpReport, Error> {
-        let KeyAction::Transaction(transaction) = &request.action else {
-            let key = request.key.bytes().to_vec();
-            return Ok(OpReport::Read(ReadReport { key, ..ReadReport::default() }));
+    /// Returns E203, with which an undecided node refuses whatever needs a cluster.
+    pub fn refusal(&self) -> Error {
+        let alone = format!("`kvsim client --peers {}`", shell_word(&self.address));
+        let form = if DEFAULT_PEERS.split(',').any(|peer| peer == self.address) {
+            format!("`kvsim client`, or {alone} if it is meant to be alone")
+        } else {
+            format!("{alone}, adding the addresses of any other nodes after commas")
         };
-        for (key, condition) in &transaction.conditions {
-            if !condition.holds(None) {
-                return Err(Error::unchanged(key, Unchanged::Condition(None)));
-            }
-        }
-        let values = vec![None; transaction.reads.len()];
-        Ok(OpReport::Committed(TransactionReport { values, ..TransactionReport::default() }))
+        let hint = format!(
+            "if it was in one, it has started in the wrong directory; if it is new, run {form}"
+        );
+        let message = format!("node {} is not in a cluster yet", self.name);
+        Error::External(Diagnostic::new(ErrorCode::Unavailable, message).hint(hint))
     }
 }

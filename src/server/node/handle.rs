@@ -54,21 +54,8 @@ impl NodeHandle {
         match self.current_phase() {
             Phase::Running(identity) => Ok(identity),
             Phase::Starting | Phase::Joining => Err(NodeOutage::Joining.into()),
-            Phase::Undecided => {
-                let message = format!("node {} is not in a cluster yet", self.empty.name);
-                let error = Diagnostic::new(ErrorCode::Unavailable, message)
-                    .hint("use a node of a cluster, or form one with `kvsim client`");
-                Err(Error::External(error))
-            }
+            Phase::Undecided => Err(self.empty.refusal()),
         }
-    }
-
-    /// Makes the node found a cluster if it is undecided.
-    async fn found_if_undecided(&self, client: &ClientConnection) -> Result<(), Error> {
-        if self.current_phase() == Phase::Undecided {
-            self.decide(Decision::Found, client.clone()).await?;
-        }
-        Ok(())
     }
 
     /// Asks the node to stop gracefully, if it still runs.
@@ -186,13 +173,9 @@ impl Service for NodeHandle {
         timeout: Option<Duration>,
         client: ClientConnection,
     ) -> Result<OpReport, Error> {
-        let is_read = !request.action.is_write();
-        if is_read && self.current_phase() == Phase::Undecided {
-            return EmptyNode::read(&request);
-        }
-        self.found_if_undecided(&client).await?;
         self.running()?;
 
+        let is_read = !request.action.is_write();
         let permit = self.budget.reserve(request.size()).ok_or(OVERLOADED)?;
         let (reply, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, timeout, client, reply };
@@ -244,9 +227,6 @@ impl Service for NodeHandle {
     }
 
     async fn health(&self) -> Result<(), Error> {
-        if self.current_phase() == Phase::Undecided {
-            return Ok(());
-        }
         self.running()?;
         match self.inspect(NodeLoop::outage).await? {
             Some(outage) => Err(outage.into()),
@@ -259,10 +239,8 @@ impl Service for NodeHandle {
         after: Option<Key>,
         limit: usize,
     ) -> Result<(Vec<KeyListing>, bool), Error> {
-        match self.current_phase() {
-            Phase::Running(_) => self.inspect(move |node| node.keys(after.as_ref(), limit)).await,
-            _ => Ok((Vec::new(), false)),
-        }
+        self.running()?;
+        self.inspect(move |node| node.keys(after.as_ref(), limit)).await
     }
 
     async fn change(
@@ -300,7 +278,9 @@ impl Service for NodeHandle {
             if !is_node_address(address) {
                 return Err(Error::NoNodeAddress);
             }
-            self.found_if_undecided(&client).await?;
+            if self.current_phase() == Phase::Undecided {
+                self.decide(Decision::Found, client.clone()).await?;
+            }
         }
         Ok(encode(&self.call(rpc, client).await?).to_string().into_bytes())
     }

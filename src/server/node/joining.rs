@@ -56,7 +56,7 @@ impl Startup<'_> {
         // With `--recover` but no directory, ask the cluster whether this node is a member.
         if !has_dir && settings.config.recover_prefix {
             let Some(contact) = &settings.flags.join else {
-                // A write would otherwise found a second cluster by accident.
+                // `kvsim client` would otherwise found a second cluster by accident.
                 return Err(NodeError::NothingToRecover { directory: settings.location() });
             };
             has_dir = reclaim_identity(settings, contact, address)?;

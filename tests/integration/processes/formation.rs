@@ -28,7 +28,7 @@ fn cluster_id(world: &World, node: Node) -> Json {
 
 #[track_caller]
 fn assert_undecided(world: &World, node: Node) {
-    assert!(world::is_ready(node));
+    assert!(!world::is_ready(node));
     assert_eq!(cluster_id(world, node), Json::Null);
     assert!(!world.directory(node.port).exists());
 }
@@ -43,32 +43,72 @@ fn assert_one_cluster(world: &World, nodes: &[Node]) {
     }
 }
 
+/// Makes an undecided node found a cluster, and writes a key there.
+#[track_caller]
+fn found_and_put(node: Node, key: &str, value: &str) {
+    assert_eq!(world::decide(node, &json!("found")), 204);
+    assert_eq!(put(node, key, value), 200);
+}
+
+/// Tries each route of an undecided node, except those that may found a cluster.
+#[track_caller]
+fn assert_serves_no_keys(world: &World, node: Node) {
+    let ask =
+        |method, path, body: &str| Client::new().ask(node, method, path, body.as_bytes()).unwrap();
+    for (method, path, body) in [
+        ("GET", "/kv/apple", ""),
+        ("PUT", "/kv/apple", "green"),
+        ("POST", "/kv/visits?increment=1", ""),
+        ("DELETE", "/kv/apple", ""),
+        ("POST", "/txn", r#"{"get": [{"key": "a"}]}"#),
+        ("POST", "/txn", r#"{"put": [{"key": "a", "value": "1"}]}"#),
+        ("GET", "/keys", ""),
+        ("GET", "/healthz", ""),
+        ("POST", "/repair", ""),
+        ("POST", "/clear", ""),
+        ("POST", "/members/x/remove", ""),
+        ("DELETE", "/members/x", ""),
+    ] {
+        let (status, error) = ask(method, path, body);
+        assert_eq!(status, 503, "{method} {path}: {error}");
+        assert!(error.contains("wrong directory"), "{error}");
+        assert!(error.contains(&format!("`kvsim client --peers {}`", node.address())), "{error}");
+    }
+    for path in ["/", "/updates", "/metrics", "/status"] {
+        assert_eq!(ask("GET", path, "").0, 200, "{path}");
+    }
+    for page in ["ring", "members"] {
+        assert_eq!(world.page(node, page)["members"], json!([]));
+    }
+
+    let url = format!("kvsim://{}", node.address());
+    let commands: [&[&str]; 3] = [&["get", "apple"], &["put", "apple", "1"], &["-c", "count"]];
+    for command in commands {
+        let mut kvsim = cli::kvsim(&std::env::temp_dir());
+        let output = kvsim.args(command).args(["--connect", &url]).output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(text(&output.stderr).contains("wrong directory"), "{output:?}");
+    }
+    assert_eq!(cluster_id(world, node), Json::Null);
+}
+
 fn join(contact: Node, cluster: &Json) -> Json {
     json!({ "join": { "contact": contact.address(), "cluster": cluster } })
 }
 
 #[test]
-fn new_node_looks_empty_and_writes_nothing() {
+fn new_node_serves_no_keys_and_writes_nothing() {
     let mut world = World::new();
     let node = world.undecided(1)[0];
     let ask =
         |method, path, body: &str| Client::new().ask(node, method, path, body.as_bytes()).unwrap();
 
-    assert_eq!(ask("GET", "/kv/apple", "").0, 404);
-    assert_eq!(world.page(node, "keys")["keys"], json!([]));
-    assert_eq!(world.page(node, "ring")["members"], json!([]));
-    assert_eq!(world.page(node, "members")["members"], json!([]));
-    for path in ["/", "/updates", "/metrics"] {
-        assert_eq!(ask("GET", path, "").0, 200, "{path}");
-    }
-    assert_eq!(ask("POST", "/txn", r#"{"get": [{"key": "a"}]}"#).0, 200);
-    assert_eq!(ask("POST", "/txn", r#"{"if": [{"key": "a", "value": "1"}]}"#).0, 412);
+    assert_serves_no_keys(&world, node);
 
     // Neither do refused requests make it found a cluster.
     let foreign = json!({ "passed_on": 0, "wish": { "join": { "label": "x", "address": "a:1" } } });
     assert_eq!(ask("POST", "/peer/join", &foreign.to_string()).0, 400);
     assert_eq!(ask("PUT", "/kv/", "v").0, 400);
-    assert!(ask("POST", "/repair", "").1.contains("is not in a cluster yet"));
     let rebuilt = ["--recover", "prefix", "--join", &node.address()];
     assert!(world.refused(world::free_port(), &rebuilt).contains("is not in a cluster yet"));
     assert_undecided(&world, node);
@@ -79,20 +119,28 @@ fn new_node_looks_empty_and_writes_nothing() {
 }
 
 #[test]
-fn first_writes_found_one_cluster() {
+fn hinted_client_lets_a_lone_node_serve() {
     let mut world = World::new();
     let node = world.undecided(1)[0];
-    let keys = ["a", "b", "c", "d"];
-    thread::scope(|scope| {
-        for key in keys {
-            scope.spawn(move || assert_eq!(put(node, key, "v"), 200));
-        }
-    });
+    connect(&[node]);
+    assert_eq!(put(node, "apple", "red"), 200);
+    assert!(world::is_ready(node));
+}
 
-    world.kill(node);
-    world.restart(node);
-    for key in keys {
-        assert_eq!(world.until("it serves", || get(node, key)), "v");
+#[test]
+#[ignore = "slow"]
+fn member_without_its_files_serves_no_keys() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+
+    // The founder comes last, because the others name it in `--join`.
+    for node in [nodes[1], nodes[0]] {
+        world.kill(node);
+        world.start(node, &["--data-dir", &format!("wrong-{}", node.port)]);
+        world.await_ready(node);
+        assert_serves_no_keys(&world, node);
+        assert_eq!(get(nodes[2], "apple?consistency=one").as_deref(), Some("red"));
     }
 }
 
@@ -150,7 +198,7 @@ fn client_founds_on_lowest_port_and_joins_the_rest() {
 fn client_joins_the_cluster_that_has_the_keys() {
     let mut world = World::new();
     let nodes = world.undecided(3);
-    assert_eq!(put(nodes[1], "apple", "red"), 200);
+    found_and_put(nodes[1], "apple", "red");
 
     let notes = connect(&nodes);
     let joined = format!("note: {} and {} joined the cluster\n", nodes[0].port, nodes[2].port);
@@ -179,7 +227,8 @@ fn one_replica_on_first_node_partitions_the_keys() {
 fn two_clusters_leave_undecided_peers_alone() {
     let mut world = World::new();
     let nodes = world.undecided(3);
-    assert_eq!([put(nodes[1], "a", "1"), put(nodes[2], "b", "2")], [200, 200]);
+    found_and_put(nodes[1], "a", "1");
+    found_and_put(nodes[2], "b", "2");
 
     let output = run(&nodes, "put c 3", &[]);
     assert!(text(&output.stderr).starts_with("error[KV-E140]"), "{output:?}");
@@ -205,7 +254,7 @@ fn silent_peer_prevents_founding_and_joining() {
     assert_undecided(&world, nodes[0]);
 
     // A cluster of one node is no better.
-    assert_eq!(put(nodes[0], "apple", "red"), 200);
+    found_and_put(nodes[0], "apple", "red");
     assert_refused(&world);
 
     // A cluster of two is used, but does not grow.
@@ -249,7 +298,7 @@ fn contradicting_flags_keep_node_undecided() {
         assert_eq!(world.page(first, "ring")["epoch"], epoch);
 
         // It can still be told to found a cluster.
-        assert_eq!(put(node, "apple", "red"), 200);
+        found_and_put(node, "apple", "red");
     }
 
     let agreeing = Node::new();
@@ -335,7 +384,7 @@ fn concurrent_clients_form_one_cluster() {
 #[test]
 fn connect_flag_makes_no_node_join() {
     let mut world = World::new();
-    let nodes = world.undecided(2);
+    let nodes = [world.cluster(1)[0], world.undecided(1)[0]];
     let url = format!("kvsim://{}", peers(&nodes));
     let arguments = ["--connect", &url, "--timeout", "10s", "-c", "put apple red"];
 
@@ -343,16 +392,6 @@ fn connect_flag_makes_no_node_join() {
     assert!(output.status.success(), "{output:?}");
     assert!(text(&output.stderr).contains("`kvsim client` makes its peers join"), "{output:?}");
     assert_undecided(&world, nodes[1]);
-}
-
-#[test]
-fn read_from_the_shell_founds_no_cluster() {
-    let mut world = World::new();
-    let nodes = world.undecided(1);
-    let url = format!("kvsim://{}", peers(&nodes));
-
-    cli::kvsim(&std::env::temp_dir()).args(["get", "a", "--connect", &url]).assert().code(1);
-    assert_undecided(&world, nodes[0]);
 }
 
 /// Each round kills the client and some of the nodes, at a random time after the founding begins.
@@ -407,7 +446,7 @@ fn incomplete_directory_starts_undecided() {
 
     world.restart(node);
     assert_eq!(cluster_id(&world, node), Json::Null);
-    assert_eq!(put(node, "apple", "red"), 200);
+    found_and_put(node, "apple", "red");
     let addresses = fs::read_to_string(world.directory(node.port).join("PEERS")).unwrap();
     assert!(!addresses.contains(&contact.address()), "{addresses}");
 }
@@ -479,5 +518,5 @@ fn node_with_a_directory_is_never_undecided() {
     world.found(Node::new(), &["--data-dir", directory.to_str().unwrap()]);
 
     assert!(text(&run(&[node], "nodes", &[]).stderr).contains("is in use"));
-    world::wait_until("it exits", || !world::is_ready(node));
+    world::wait_until("it exits", || world::page(node, "status").is_none());
 }

@@ -386,12 +386,13 @@ impl World {
         ended
     }
 
-    /// Until it serves, or at least takes writes. Outside Linux a killed node comes back
-    /// recovering, and may wait for nodes that the test starts only afterwards.
+    /// Until it serves, or waits for a cluster, or at least takes writes. Outside Linux a killed
+    /// node comes back recovering, and may wait for nodes that the test starts only afterwards.
     pub(crate) fn await_ready(&self, node: Node) {
         wait_until("it serves", || {
             ask(node, "GET", "/healthz", b"").is_some_and(|(status, reason)| {
-                status == 200 || reason.contains("when its machine went down")
+                let waits = ["is not in a cluster yet", "when its machine went down"];
+                status == 200 || waits.iter().any(|why| reason.contains(why))
             })
         });
     }
