@@ -9,6 +9,7 @@ pub(crate) mod capacity;
 pub mod clients;
 pub(crate) mod config;
 pub(crate) mod control_plane;
+mod ctrl_c;
 pub(crate) mod data;
 pub mod disk_faults;
 mod disk_reads;
@@ -31,7 +32,7 @@ mod work;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use kvsim_core::node::Now;
 use kvsim_core::ring::topology::Topology;
@@ -41,6 +42,7 @@ use kvsim_core::types::{Duration, NodeId, Time, Version};
 
 use self::clients::PendingClients;
 use self::config::TestOptions;
+use self::ctrl_c::CtrlCFlag;
 use self::disks::ClusterDir;
 use self::event::SimEvent;
 use self::faults::Faults;
@@ -105,7 +107,7 @@ pub struct World {
     /// They go into the nodes' random seeds, so that each session draws different numbers.
     pub(crate) reopened_after: Option<(Time, u64)>,
     /// The flag that Ctrl-C sets.
-    pub(crate) interrupt: Arc<AtomicBool>,
+    pub(crate) ctrl_c: CtrlCFlag,
 }
 
 impl World {
@@ -137,7 +139,7 @@ impl World {
             victim_rng: streams.stream("victims"),
             horizon: Time(0),
             reopened_after: None,
-            interrupt,
+            ctrl_c: CtrlCFlag::new(interrupt),
             dir,
             config,
             test_options,
@@ -147,11 +149,7 @@ impl World {
     /// Fails if the user has pressed Ctrl-C. Call it only from work that changes nothing, because a
     /// replay of the session would not stop at the same point.
     pub(crate) fn check_interrupt(&self) -> Result<(), Error> {
-        if self.interrupt.load(Ordering::Relaxed) {
-            Err(StorageError::Interrupted.into())
-        } else {
-            Ok(())
-        }
+        if self.ctrl_c.is_pressed() { Err(StorageError::Interrupted.into()) } else { Ok(()) }
     }
 
     /// Returns true if a node is up and not paused.

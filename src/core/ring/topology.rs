@@ -194,6 +194,11 @@ pub struct Topology {
 pub struct TopologyCache(BTreeMap<Vec<u8>, Arc<Topology>>);
 
 impl TopologyCache {
+    /// Returns a cache that shares `topology` with every WAL that holds it.
+    pub fn holding(topology: &Arc<Topology>) -> TopologyCache {
+        TopologyCache(BTreeMap::from([(topology.encode(), Arc::clone(topology))]))
+    }
+
     /// Like [`Topology::decode`], but equal bytes share one topology.
     pub fn decode(&mut self, bytes: &[u8]) -> Option<Arc<Topology>> {
         if !self.0.contains_key(bytes) {

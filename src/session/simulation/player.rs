@@ -281,11 +281,10 @@ impl Player {
     /// its end. A running command *polls* for Ctrl-C, and the stop is the number of such a poll.
     fn replay_stop(&mut self, command: &Command) -> Option<Stop> {
         // A file error may have cut a `dump` short. Its replay writes no file and would read on, so
-        // it always stops after the same number of polls.
-        if let Command::Bulk(BulkCommand::Dump { .. }) = command {
-            return Some(Stop::Poll(self.cluster.session().poll_count()));
-        }
-        self.cluster.session().stop_poll().map(Stop::Poll)
+        // it never gets beyond the same number of polls.
+        let session = self.cluster.session();
+        let is_dump = matches!(command, Command::Bulk(BulkCommand::Dump { .. }));
+        session.stop_poll().or(is_dump.then(|| session.poll_count())).map(Stop::Poll)
     }
 
     /// Starts an entry, and narrates its command. The entry's [`Stop`] applies only if `may_stop`

@@ -1,4 +1,5 @@
 mod directory;
+mod interrupts;
 mod power_cut;
 
 use std::collections::BTreeSet;

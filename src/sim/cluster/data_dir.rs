@@ -39,6 +39,7 @@ use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
 use super::lifecycle::{create_founders, hurry_election};
+use crate::api::latency::Latency;
 use crate::api::movement::lost_keys_note;
 use crate::api::{Error, OpenReport};
 use crate::world::World;
@@ -240,7 +241,7 @@ pub(super) fn recover(
     report: &mut OpenReport,
 ) -> Result<(), Error> {
     let mut options = cluster.world.store_options();
-    options.wal.interrupt = Arc::clone(&cluster.world.interrupt);
+    options.wal.interrupt = Arc::clone(&cluster.world.ctrl_c.flag);
     let mut scan = cluster.world.dir.scan(names, &options)?;
     check_logs(&cluster.world, &scan, report)?;
 
@@ -265,10 +266,16 @@ pub(super) fn recover(
         }
     }
 
-    match &scan.newest {
-        Some(newest) => settle_recovered(cluster, newest, report),
-        None => Ok(()),
+    let Some(newest) = &scan.newest else { return Ok(()) };
+    // A slow network may never elect a leader, so the session's latency applies only afterwards.
+    let latency = cluster.world.config.latency.clone();
+    if latency == Latency::NETWORK {
+        return settle_recovered(cluster, newest, report);
     }
+    cluster.world.set_normal_latency(Latency::NETWORK);
+    settle_recovered(cluster, newest, report)?;
+    cluster.world.set_normal_latency(latency);
+    Ok(())
 }
 
 /// Runs a cluster that has just started at the topology `newest` until it has a leader, has ended

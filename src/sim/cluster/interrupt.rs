@@ -5,7 +5,6 @@
 //! poll 17 too, and so reaches the same state.
 
 use std::cell::Cell;
-use std::sync::atomic::Ordering;
 
 use kvsim_core::types::Time;
 
@@ -25,6 +24,8 @@ pub enum ReplayPoint {
 pub(super) struct InterruptState {
     /// Where to stop a replayed command. With `None`, only Ctrl-C stops the command.
     pub planned: Option<ReplayPoint>,
+    /// True to stop the command at its first wait.
+    pub never_waits: bool,
     polls: Cell<u64>,
     /// The first poll that returned true.
     stopped_at: Cell<Option<u64>>,
@@ -47,18 +48,34 @@ impl InterruptState {
     /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is
     /// reached.
     pub fn poll(&self, world: &World) -> bool {
+        let is_late = matches!(self.planned, Some(ReplayPoint::Time(at)) if world.now >= at);
+        self.count_poll(world, self.never_waits || is_late)
+    }
+
+    /// Like [`InterruptState::poll`], before work that takes no virtual time, and so is no wait.
+    pub fn poll_before_work(&self, world: &World) -> bool {
+        self.count_poll(world, false)
+    }
+
+    /// Notes that Ctrl-C has stopped the work after the last poll, which has then changed nothing.
+    /// A replay does not begin that work.
+    pub fn note_stopped_work(&self) {
+        self.note_stop(self.polls.get() - 1);
+    }
+
+    fn count_poll(&self, world: &World, is_due: bool) -> bool {
         let poll = self.polls.get();
         self.polls.set(poll + 1);
 
-        let is_at_replay_point = match self.planned {
-            Some(ReplayPoint::Poll(at)) => poll >= at,
-            Some(ReplayPoint::Time(at)) => world.now >= at,
-            None => false,
-        };
-        let should_stop = is_at_replay_point || world.interrupt.load(Ordering::Relaxed);
-        if should_stop && self.stopped_at.get().is_none() {
-            self.stopped_at.set(Some(poll));
+        let is_at_replay_point = matches!(self.planned, Some(ReplayPoint::Poll(at)) if poll >= at);
+        let should_stop = is_due || is_at_replay_point || world.ctrl_c.is_pressed();
+        if should_stop {
+            self.note_stop(poll);
         }
         should_stop
+    }
+
+    fn note_stop(&self, poll: u64) {
+        self.stopped_at.set(self.stopped_at.get().or(Some(poll)));
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kvsim_core::node::{Node, NodeConfig};
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyCache, founding_voters};
+use kvsim_core::storage::StorageError;
 use kvsim_core::storage::store::RecoveredState;
 use kvsim_core::types::NodeId;
 
@@ -47,17 +48,24 @@ impl Cluster {
             return Err(Error::NodePaused { label: name.to_owned() });
         }
         let was_down = self.world.hosts.is_down(id);
-        if self.world.hosts.wal_error(id).is_some() {
+        let has_failed_log = self.world.hosts.wal_error(id).is_some();
+        if !was_down && !has_failed_log {
+            return Err(Error::NodeUp { label: name.to_owned() });
+        }
+        if self.interrupt.poll_before_work(&self.world) {
+            return Err(StorageError::Interrupted.into());
+        }
+        if has_failed_log {
             // A failed log stays stopped for the life of its process, so that process has to end
             // first.
             self.kill(name)?;
-        } else if !was_down {
-            return Err(Error::NodeUp { label: name.to_owned() });
         }
 
         let (missing_log_note, recovered) =
             self.reopen(id, name, was_down).inspect_err(|error| {
-                if !error.is_interrupt() {
+                if error.is_interrupt() {
+                    self.interrupt.note_stopped_work();
+                } else {
                     self.observers
                         .observe(&self.world, Observation::RestartFailed { node: id, error });
                 }
@@ -109,10 +117,11 @@ impl Cluster {
         // An interrupted restart must change nothing. If the caller had to kill the old process,
         // it is too late for that, so Ctrl-C is ignored.
         if was_down {
-            config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
+            config.store.wal.interrupt = Arc::clone(&self.world.ctrl_c.flag);
         }
 
-        let recovered = self.start_process(config, &mut TopologyCache::default())?;
+        let mut cache = TopologyCache::holding(&self.world.topology);
+        let recovered = self.start_process(config, &mut cache)?;
         Ok((missing_log_note, recovered))
     }
 

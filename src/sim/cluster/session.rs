@@ -41,7 +41,17 @@ impl SessionControl<'_> {
     /// between two events, so the cluster stays consistent. Full key scans, and a restart that is
     /// still replaying its WAL, end without a result.
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
-        self.world.interrupt = flag;
+        self.world.ctrl_c.flag = flag;
+    }
+
+    /// Returns how often the cluster has checked the interrupt flag.
+    pub fn interrupt_checks(&self) -> u64 {
+        self.world.ctrl_c.checks()
+    }
+
+    /// For tests: sets the interrupt flag just after that many further `checks` of it.
+    pub fn interrupt_after(&mut self, checks: u64) {
+        self.world.ctrl_c.set_after = Some(self.interrupt_checks() + checks);
     }
 
     /// Marks the start of a command. A replayed command stops at `planned`.

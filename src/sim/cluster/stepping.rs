@@ -5,6 +5,7 @@
 //! `interrupt.planned` sets for a replayed command. A replay point is a virtual time, or a number
 //! of calls to `is_interrupted`.
 
+use std::mem;
 use std::task::Poll;
 
 use kvsim_core::protocol::envelope::OperationId;
@@ -108,10 +109,9 @@ impl Cluster {
     /// interrupt, this does not cut short the work before that wait, such as WAL replay.
     #[doc(hidden)]
     pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
-        // The command stops at its first call to `is_interrupted`.
-        let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
+        let never_waited = mem::replace(&mut self.interrupt.never_waits, true);
         let result = command(self);
-        self.interrupt.planned = planned;
+        self.interrupt.never_waits = never_waited;
         result
     }
 
