@@ -34,6 +34,14 @@ fn every_value_parses_as_it_is_printed() {
 
             assert_eq!(setting.value(&changed), setting.value(to), "{}", setting.name);
             assert!(!setting.report(&changed).meaning.is_empty());
+
+            // A layout of zones gives the number of nodes too.
+            let is_layout = |name| ["nodes", "zones"].contains(&name);
+            let is_tied = |it: &Setting| is_layout(it.name) && is_layout(setting.name);
+            for other in SETTINGS.iter().filter(|it| !it.overlaps(setting) && !is_tied(it)) {
+                let what = format!("{} moves {}", setting.name, other.name);
+                assert_eq!(other.value(&changed), other.value(from), "{what}");
+            }
         }
     }
 }

@@ -148,6 +148,21 @@ fn slow_node_is_ten_times_as_busy() {
     }
 }
 
+/// The bytes of a get are in its reply, and not in its request.
+#[test]
+fn slow_node_takes_ten_times_as_long_for_a_large_reply() {
+    let utilisation = |factor| {
+        let mut cluster = busy(1, Capacity { bandwidth: Some(10_000_000), ..fixed() });
+        cluster.put("large", [0; 100_000], &RequestOptions::default()).unwrap();
+        cluster.advance(seconds(3));
+        cluster.slow("node1", factor).unwrap();
+        cluster.get("large", &RequestOptions::default()).unwrap();
+        cluster.advance(Duration::from_millis(200));
+        cluster.status_reports().unwrap()[0].load.unwrap().queue.unwrap().utilisation
+    };
+    assert_near(utilisation(20.0), 10.0 * utilisation(2.0), 1.0);
+}
+
 /// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it
 /// coordinates. The network is fast here, so that only its queue counts.
 #[test]

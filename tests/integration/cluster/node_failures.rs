@@ -4,7 +4,7 @@ use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Duration};
+use kvsim_core::types::{CacheMode, Duration, NodeId};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::{TestClients, assert_sound};
@@ -389,6 +389,49 @@ fn removal_aborts_if_leaver_dies() {
     assert_sound(&mut cluster);
 }
 
+/// node1 has missed every write, so a joiner that copies only from it misses them too.
+#[test]
+fn join_copies_from_a_majority_if_the_displaced_replica_is_down() {
+    let mut config = small(1);
+    config.hints.is_on = false;
+    let mut cluster = cluster_of(3, config);
+    cluster.kill("node1").unwrap();
+    for number in 0..300 {
+        cluster.put(format!("key{number}"), "1", &PLAIN).unwrap();
+    }
+    cluster.kill("node3").unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.advance(Duration::from_secs(10));
+    cluster.add_node("node4", 1.0).unwrap();
+    cluster.kill("node2").unwrap();
+
+    let reads: Vec<_> = (0..300).flat_map(|n| cluster.get(format!("key{n}"), &PLAIN)).collect();
+    assert!(!reads.is_empty());
+    assert!(reads.iter().all(|read| read.value.is_some()));
+}
+
+#[test]
+fn second_crash_is_detected_as_fast_as_the_first() {
+    let mut cluster = cluster_of(3, small(1));
+    let mut gossip_rounds_to_detect = || {
+        cluster.advance(Duration::from_millis(300));
+        cluster.kill("node3").unwrap();
+        let is_alive = |_: &u32| {
+            cluster.advance(Duration::from_millis(100));
+            cluster.world_view().hosts.is_believed_alive(NodeId(1), NodeId(3))
+        };
+        let rounds = (0..200).take_while(is_alive).count();
+        cluster.advance(Duration::from_secs(5));
+        cluster.restart("node3").unwrap();
+        rounds
+    };
+    let first = gossip_rounds_to_detect();
+    for _ in 0..5 {
+        let later = gossip_rounds_to_detect();
+        assert!(later <= first + 2, "{later} rounds, after {first} at first");
+    }
+}
+
 #[test]
 fn join_aborts_without_replica_quorum() {
     let mut cluster = cluster_of(6, small(1));
@@ -612,4 +655,17 @@ fn message_to_itself_dies_with_the_node() {
     cluster.advance(Duration::SECOND);
 
     assert_eq!(cluster.get("apple", &at(Level::One)).unwrap().value, None);
+}
+
+/// A ring of 400 nodes takes megabytes.
+#[test]
+fn restarted_nodes_share_one_ring() {
+    let mut cluster = cluster_of(3, small(1));
+    for name in ["node2", "node3"] {
+        cluster.kill(name).unwrap();
+        cluster.restart(name).unwrap();
+    }
+    let world = cluster.world_view();
+    let ring = |id| world.hosts.process(NodeId(id)).unwrap().replica().topology();
+    assert!(std::sync::Arc::ptr_eq(&ring(2), &ring(3)));
 }
