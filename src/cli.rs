@@ -40,7 +40,7 @@ use crate::command::{FileAccess, grammar, paths, script_header, suggest, topics,
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
-use crate::repl::{OutputFormat, SessionStatus};
+use crate::repl::{OutputFormat, SessionStatus, signal};
 use crate::server::node;
 
 /// Runs the program with the arguments of this process, and returns its exit code.
@@ -69,6 +69,7 @@ pub fn main() -> ExitCode {
             }
         }
     };
+    signal::pass_on(status);
     ExitCode::from(status as u8)
 }
 

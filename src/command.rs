@@ -46,6 +46,7 @@ pub mod response;
 pub(crate) mod script_header;
 pub mod settings;
 pub mod split;
+pub(crate) mod spool;
 pub(crate) mod suggest;
 pub mod sweep;
 pub(crate) mod topics;

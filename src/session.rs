@@ -17,7 +17,6 @@ pub mod save;
 pub mod side_thread;
 pub mod simulation;
 mod snapshot;
-mod spool;
 pub mod sweep;
 mod tracked_disk;
 mod verdict;

@@ -3,8 +3,6 @@
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::{self, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::ArgMatches;
 use kvsim_sim::api::balance::BalanceOptions;
@@ -18,7 +16,9 @@ use crate::command::render::{headline, json};
 use crate::command::wrap::widest;
 use crate::command::{CommandError, Effect, escape, parse, paths, split};
 use crate::guide;
-use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
+use crate::repl::{
+    self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus, signal,
+};
 use crate::server::node;
 
 /// Runs the subcommand, or a session if there is none. The arguments must already be validated.
@@ -62,13 +62,12 @@ fn run_subcommand(
         CliCommand::Keys(command) => {
             // Reject a mistake before a directory is created for it.
             let line = split::joined(&command.statement.words);
-            let parsed = parse(command.statement);
-            let effect = parsed.map_err(|error| ReplError::Script(error.into()))?.effect;
-            let options = options(LineSource::Shell(line));
-            run_session(
-                shared,
-                &SessionOptions { only_reads: effect != Effect::Writes, ..options },
-            )?
+            let parsed =
+                parse(command.statement).map_err(|error| ReplError::Script(error.into()))?;
+            let mut options = options(LineSource::Shell(line));
+            options.only_reads = parsed.effect != Effect::Writes;
+            options.needs_cluster |= parsed.spec.name == "dump";
+            run_session(shared, &options)?
         }
         CliCommand::Sweep { flags, .. } => {
             let sweep = flags.sweep(matches).map_err(|error| ReplError::Script(error.into()))?;
@@ -172,9 +171,7 @@ fn show_man_page(subcommand: Option<String>) -> io::Result<SessionStatus> {
 /// Runs the built-in benchmark, and prints its results or its error.
 fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     // Without a handler, Ctrl-C would end the process at once and leave the temporary files behind.
-    let stop = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&stop);
-    let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
+    let stop = signal::listen().flag();
 
     let mut out = repl::with_escape_codes(io::stdout());
     match benchmark::run(settings, repl::stdout_style(), &stop, &mut out, &mut io::stderr()) {

@@ -206,6 +206,7 @@ impl SharedFlags {
         };
         let has_storage_flag = self.storage.ephemeral.value || self.storage.data_dir.is_some();
         let ignores_environment = !has_default && from_environment.is_some() && !has_storage_flag;
+        let has_named_directory = self.storage.data_dir.is_some() || from_environment.is_some();
         let default = if has_default {
             Some(from_environment.unwrap_or("./kvsim-data".into()))
         } else {
@@ -224,6 +225,7 @@ impl SharedFlags {
             bail: self.bail.value,
             input,
             only_reads: false,
+            needs_cluster: has_named_directory,
             save: self.save.value.clone(),
             trusts_scripts: self.trust.value,
         }
@@ -243,7 +245,6 @@ impl SharedFlags {
             write: self.settings.if_given("write", levels.write),
             timeout,
             options: self.engines.set.clone(),
-            only_reads: false,
             room: self.connection.room,
         }
     }

@@ -27,6 +27,7 @@ use kvsim_sim::api::{
 };
 
 pub(super) use self::load::Load;
+pub(crate) use self::load::read_ahead;
 use self::window::{FailedPut, MAX_BYTES, PutWindow};
 use super::error::CommandError;
 use super::grammar::FileFormat;
@@ -36,8 +37,6 @@ use super::{CommandBackend, decoding, escape, files, formula, paths};
 
 /// Keys between progress reports. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
-/// The limit of `dump -`, which is held in memory.
-const MAX_PRINTED_BYTES: usize = 1 << 30;
 /// The key limit for `fill`, because all keys are held in memory.
 const MAX_FILL: usize = 1_000_000;
 
@@ -156,18 +155,17 @@ pub(super) fn dump(
 
     let (keys, client_keys) = without_client_keys(found);
     if is_stream {
-        // Buffer the output, because a pipe reader could not detect a truncated dump.
-        let mut lines = Vec::new();
+        // Hold the output back, because a pipe reader could not detect a truncated dump.
+        let spool_error = |error: io::Error| {
+            let problem = format!("its lines cannot be kept in a temporary file ({error})");
+            file_error(&problem, "dump to a file, or set `TMPDIR` to a directory with enough space")
+        };
+        let mut spool = BufWriter::new(super::spool::Spool::default());
         let size = write_lines(backend, keys, &file_name, format, options, progress, |line| {
-            if lines.len() + line.len() > MAX_PRINTED_BYTES {
-                return Err(file_error(
-                    "a dump to standard output is limited to 1 GiB",
-                    "dump to a file instead",
-                ));
-            }
-            lines.extend_from_slice(line);
-            Ok(())
+            spool.write_all(line).map_err(spool_error)
         })?;
+        spool.flush().map_err(spool_error)?;
+        let lines = spool.get_ref().since(0);
         return Ok(Response::Dumped { size, client_keys, lines: Some(lines), notes });
     }
 

@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::grammar::HelpSubject;
 use super::measures::Measure;
 use super::settings::{Setting, SettingReport, SettingValue};
+use super::spool::SpoolReader;
 use super::sweep::SweepReport;
 
 /// The response of one command. The doc of each variant names the command. `now` is always virtual
@@ -273,7 +274,7 @@ pub enum Response {
         /// The number of keys that were skipped, because they belong to the background clients.
         client_keys: u64,
         #[serde(skip)]
-        lines: Option<Vec<u8>>,
+        lines: Option<SpoolReader>,
         #[serde(skip)]
         notes: Vec<String>,
     },
@@ -482,9 +483,9 @@ impl Response {
     }
 
     /// Returns the lines of `dump -`. They take the place of the response on standard output.
-    pub(crate) fn dumped_lines(&self) -> Option<&[u8]> {
+    pub(crate) fn dumped_lines(&self) -> Option<SpoolReader> {
         match self {
-            Response::Dumped { lines, .. } => lines.as_deref(),
+            Response::Dumped { lines, .. } => lines.clone(),
             _ => None,
         }
     }

@@ -1,11 +1,12 @@
 //! Opens a session on a simulated cluster, and prints the banner.
 
 use std::io::ErrorKind;
+use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::storage::directory::{LOCK, LockHolder, LockedDir};
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Duration, Level, Levels};
@@ -14,12 +15,13 @@ use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::spinner::Spinner;
-use super::{Printer, Repl, ReplError, SessionOptions};
-use crate::command::escape;
+use super::{LineSource, Printer, Repl, ReplError, SessionOptions};
 use crate::command::numbers::{counted_keys, plural};
+use crate::command::{CommandError, escape};
 use crate::session::Session;
+use crate::session::input::parse_line;
 use crate::session::simulation::{
-    DataDir, START_FRESH, Simulation, SimulationOptions, stored_settings,
+    DataDir, EarlyInput, START_FRESH, Simulation, SimulationOptions, stored_settings,
 };
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its
@@ -32,29 +34,25 @@ pub fn simulated(
     mut output: Printer,
     has_page: bool,
 ) -> Result<Repl, ReplError> {
-    let mut directory = options.directory.as_deref();
-    if options.only_reads
-        && let Some(path) = directory.take_if(|path| is_missing_or_empty(path))
-    {
-        output.note(&format!("there is no cluster in {}", escape::path(path)));
-    }
     // Validate `--save` up front, because failing at exit would lose the recording.
     let target = options.save_target()?;
     let is_recording = has_page || target.is_some();
 
     let spinner = Spinner::start("opening");
-    let data_dir = match directory {
-        Some(path) => {
-            let timeout = if options.is_shell_command() { LOCK_WAIT } else { Duration::ZERO };
-            let lock = lock(path, timeout).map_err(Error::from)?;
-            let data_dir = DataDir::new(path, lock);
-            output.sync_before_output(Arc::clone(&data_dir.disk));
-            Some(data_dir)
+    let early_input = if options.directory.is_some() { read_pipe(&options.input)? } else { None };
+    let mut directory = options.directory.as_deref();
+    let data_dir = directory.map(|path| lock(path, options, has_page)).transpose()?.flatten();
+    if let Some(data_dir) = &data_dir {
+        output.sync_before_output(Arc::clone(&data_dir.disk));
+    } else if let Some(path) = directory.take() {
+        if options.needs_cluster {
+            return Err(ReplError::NoCluster(escape::path(path)));
         }
-        None => None,
-    };
-    let (simulation, mut report) =
+        output.note(&format!("there is no cluster in {}", escape::path(path)));
+    }
+    let (mut simulation, mut report) =
         Simulation::open(&options.simulation, data_dir, is_recording, output.interrupt.clone())?;
+    simulation.early_input = early_input;
     drop(spinner);
 
     let cluster = simulation.cluster();
@@ -85,12 +83,52 @@ pub fn simulated(
     Ok(Repl::new(Box::new(simulation), output, target, options))
 }
 
-/// Locks a data directory, and waits up to `timeout` for another process to release it.
+/// Reads the pipe of the first `load` on the command line that has one.
+fn read_pipe(input: &LineSource) -> Result<Option<EarlyInput>, CommandError> {
+    let (LineSource::Shell(text) | LineSource::Text(text)) = input else { return Ok(None) };
+    let mut statements = text.lines().flat_map(|line| parse_line(line.as_bytes()));
+    statements.find_map(|input| EarlyInput::read(input.command()?).transpose()).transpose()
+}
+
+/// Locks a data directory. Returns `None` if it has no cluster, and the session must create none.
+fn lock(
+    path: &Path,
+    options: &SessionOptions,
+    has_page: bool,
+) -> Result<Option<DataDir>, ReplError> {
+    if options.only_reads && is_missing_or_empty(path) {
+        return Ok(None);
+    }
+    let timeout = if options.is_shell_command() { LOCK_WAIT } else { Duration::ZERO };
+    let lock = await_lock(path, timeout).map_err(|error| match error {
+        StorageError::InUse { directory, pid: Some(pid) }
+            if let Some(holder) = LockHolder::of(path) =>
+        {
+            ReplError::InUse { directory, pid, holder }
+        }
+        error => Error::from(error).into(),
+    })?;
+    if has_page {
+        lock.name_holder(LockHolder::Page);
+    } else if options.is_interactive() {
+        lock.name_holder(LockHolder::Prompt);
+    }
+    Ok(Some(DataDir::new(path, lock)).filter(|data_dir| !(options.only_reads && data_dir.is_new())))
+}
+
+/// Waits for the lock on a data directory, until one process has held it for `timeout`.
 #[expect(clippy::disallowed_methods, reason = "only asking again can find out when a lock is free")]
-fn lock(path: &Path, timeout: Duration) -> Result<LockedDir, StorageError> {
-    let clock = MonotonicClock::start();
+fn await_lock(path: &Path, timeout: Duration) -> Result<LockedDir, StorageError> {
+    // Each holder writes LOCK. Windows lets nobody else read it, but shows its time.
+    let last_taken = || path.join(LOCK).metadata().and_then(|file| file.modified()).ok();
+    let mut taken = last_taken();
+    let mut clock = MonotonicClock::start();
     loop {
-        match LockedDir::lock(path) {
+        let result = LockedDir::lock(path);
+        if mem::replace(&mut taken, last_taken()) != taken {
+            clock = MonotonicClock::start();
+        }
+        match result {
             Err(StorageError::InUse { .. }) if clock.elapsed() < timeout => {
                 std::thread::sleep(LOCK_POLL.into())
             }

@@ -7,7 +7,7 @@
 mod synced;
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::mem;
 use std::sync::Arc;
 
@@ -21,6 +21,7 @@ use self::synced::SyncedStream;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, TimeBase, json, text, tip};
+use crate::command::spool::SpoolReader;
 use crate::command::{CommandError, CommandResult, Milestone, Response, escape, progress_bar};
 use crate::session::{CtrlC, TrackedDisk};
 
@@ -186,11 +187,7 @@ impl Printer {
 
         // `dump -` writes its data to the response stream, so its summary goes to the notes stream.
         if let Some(lines) = response.dumped_lines() {
-            if self.answer_style.terminal {
-                self.write_answer(escape_fields(lines).as_bytes())?;
-            } else {
-                self.write_answer(lines)?;
-            }
+            self.write_dump(lines)?;
             self.answer_as_note(response);
             return Ok(());
         }
@@ -223,6 +220,25 @@ impl Printer {
         Ok(())
     }
 
+    /// Writes the `lines` of `dump -`, in parts that end with a line.
+    fn write_dump(&mut self, lines: SpoolReader) -> io::Result<()> {
+        let mut lines = BufReader::new(lines);
+        let mut part = Vec::new();
+        while lines.by_ref().take(PART_BYTES as u64).read_to_end(&mut part)? > 0 {
+            lines.read_until(b'\n', &mut part)?;
+            if !self.answer_style.terminal {
+                self.write_answer(&part)?;
+            } else if self.interrupt.is_set() {
+                self.note(REST_NOT_SHOWN);
+                break;
+            } else {
+                self.write_answer(escape_fields(&part).as_bytes())?;
+            }
+            part.clear();
+        }
+        Ok(())
+    }
+
     /// Writes or buffers a response. On a terminal, Ctrl-C truncates long output at a line
     /// boundary.
     fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -241,7 +257,7 @@ impl Printer {
             self.answers.write_all(part)?;
             bytes = rest;
             if self.interrupt.is_set() && !rest.is_empty() {
-                self.note("the rest of the output is not shown");
+                self.note(REST_NOT_SHOWN);
                 bytes = &[];
             }
         }
@@ -263,8 +279,11 @@ impl Printer {
 
     /// Prints a response to the notes stream, as text even if the format is JSON.
     pub(super) fn answer_as_note(&mut self, response: &Response) {
-        let style = with_current_width(self.note_style);
-        self.write_note(&text::render_with(response, style, self.time_base));
+        self.write_note(&self.render_as_note(response));
+    }
+
+    pub(super) fn render_as_note(&self, response: &Response) -> Vec<u8> {
+        text::render_with(response, with_current_width(self.note_style), self.time_base)
     }
 
     /// Prints an error to the notes stream.
@@ -456,6 +475,7 @@ fn escape_fields(lines: &[u8]) -> String {
     lines.split(|byte| *byte == b'\n').map(escape_line).collect::<Vec<_>>().join("\n")
 }
 
+const REST_NOT_SHOWN: &str = "the rest of the output is not shown";
 /// The size of the output buffer, and of the parts in which a terminal gets long output.
 const PART_BYTES: usize = 64 << 10;
 

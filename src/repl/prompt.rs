@@ -26,7 +26,7 @@ const NOT_UTF8: &str =
 
 /// Runs lines until `exit`, Ctrl-D or a hangup. Failed commands do not affect the exit status.
 pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
-    signal::install(&repl.console.interrupt, None);
+    signal::install_for_prompt(&repl.console.interrupt);
     let history_file = if repl.is_ephemeral { None } else { state_file("history") };
     let has_color = repl.console.output.style().color;
     let editor = LineEditor::for_prompt(has_color, history_file, repl.console.interrupt.clone())?;

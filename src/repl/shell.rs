@@ -3,7 +3,7 @@
 //! A terminal gets the same output as the prompt. A pipe gets only the result of a read, so that
 //! `$(kvsim get apple)` is the value.
 
-use std::io::{self, Write};
+use std::io::{self, Cursor, Read, Write};
 
 use kvsim_core::types::ErrorCode;
 
@@ -12,13 +12,14 @@ use super::standalone::status_after;
 use super::{Flow, OutputFormat, Printer, Repl, ReplError, SessionStatus, signal};
 use crate::command::numbers::duration_literal;
 use crate::command::render::text;
-use crate::command::response::PutResponse;
-use crate::command::{CommandResult, Response};
+use crate::command::response::{KeyResult, PutResponse};
+use crate::command::{CommandError, CommandResult, Response, escape};
 
 /// Runs the command, closes the cluster, and returns the exit status.
 pub fn run(mut repl: Repl, line: &str) -> Result<SessionStatus, ReplError> {
     signal::install(&repl.console.interrupt, None);
-    let mut shell = Shell { status: SessionStatus::Done, piped: Vec::new() };
+    let mut shell =
+        Shell { status: SessionStatus::Done, piped: Box::new(io::empty()), summary: Vec::new() };
     let status = match repl.run_line(line.as_bytes(), &mut shell) {
         Ok(Flow::Interrupted) => Ok(SessionStatus::Interrupted),
         Ok(_) => Ok(shell.status),
@@ -28,14 +29,21 @@ pub fn run(mut repl: Repl, line: &str) -> Result<SessionStatus, ReplError> {
 
     // The directory is unlocked now, because the reader may need it: `kvsim keys | xargs ..`.
     let mut stdout = io::stdout();
-    status_after(stdout.write_all(&shell.piped).and_then(|()| stdout.flush()))?;
+    let written = io::copy(&mut shell.piped, &mut stdout).and_then(|_| stdout.flush());
+    if written.is_ok() {
+        // As for every note, a closed stream is no error.
+        let _ = io::stderr().write_all(&shell.summary);
+    }
+    status_after(written)?;
     Ok(status)
 }
 
 struct Shell {
     status: SessionStatus,
     /// The result for a pipe.
-    piped: Vec<u8>,
+    piped: Box<dyn Read>,
+    /// The text for standard error, which is true only once the result is written.
+    summary: Vec<u8>,
 }
 
 impl Driver for Shell {
@@ -55,14 +63,21 @@ impl Driver for Shell {
         let Ok(response) = result else { return output.result(name, result, None) };
 
         let is_piped_text = output.format == OutputFormat::Text && !output.style().terminal;
-        match text::result_only(name.unwrap_or_default(), response) {
-            Some(bytes) if is_piped_text => {
-                self.piped = bytes;
-                for note in response.notes() {
-                    output.note(note);
-                }
+        if is_piped_text && let Some(lines) = response.dumped_lines() {
+            self.piped = Box::new(lines);
+            self.summary = output.render_as_note(response);
+        } else if is_piped_text
+            && let Some(bytes) = text::result_only(name.unwrap_or_default(), response)
+        {
+            self.piped = Box::new(Cursor::new(bytes));
+            for error in failed_reads(response) {
+                output.failure(name, &error, None);
             }
-            _ => output.result(name, result, None)?,
+            for note in response.notes() {
+                output.note(note);
+            }
+        } else {
+            output.result(name, result, None)?;
         }
 
         if let Some(PutResponse { ttl: Some(ttl), .. }) = first_put(response) {
@@ -101,6 +116,15 @@ fn misses_key(response: &Response) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns the error of each key that `mget` could not read.
+fn failed_reads(response: &Response) -> Vec<CommandError> {
+    let Response::GetMany(reads) = response else { return Vec::new() };
+    let error = |KeyResult { key, result }: &KeyResult<_>| {
+        Some(result.as_ref().err()?.clone().context(escape::word(key)).into())
+    };
+    reads.iter().filter_map(error).collect()
 }
 
 fn first_put(response: &Response) -> Option<&PutResponse> {

@@ -2,14 +2,23 @@
 //!
 //! A third Ctrl-C during one command exits immediately, which the WALs survive like any other
 //! crash.
+//!
+//! Outside the prompt, the process then [dies of the signal](pass_on). A shell that sees an exit
+//! code instead assumes that Ctrl-C was ordinary input, and goes on with its script.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, LazyLock};
 use std::{io, process};
+
+use signal_hook::consts::SIGINT;
 
 use super::SessionStatus;
 use super::lines::NextLines;
 use crate::session::CtrlC;
+
+/// Set for good by a Ctrl-C outside the prompt.
+static WAS_PRESSED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Returns a new flag, and installs the signal handler that sets it.
 pub fn listen() -> CtrlC {
@@ -20,6 +29,27 @@ pub fn listen() -> CtrlC {
 
 /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next line.
 pub fn install(interrupt: &CtrlC, waker: Option<SyncSender<NextLines>>) {
+    set_handler(interrupt, waker);
+    // The handler above runs on a thread, which may be too late for a process that is ending.
+    if cfg!(unix) {
+        let _ = signal_hook::flag::register(SIGINT, Arc::clone(&WAS_PRESSED));
+    }
+}
+
+/// Like [`install`], for the prompt, where Ctrl-C stops only the running command.
+pub fn install_for_prompt(interrupt: &CtrlC) {
+    set_handler(interrupt, None);
+}
+
+/// Ends the process by SIGINT, if Ctrl-C has come before it was ready to exit with `status`.
+/// Windows has no such end.
+pub fn pass_on(status: SessionStatus) {
+    if cfg!(unix) && (status == SessionStatus::Interrupted || WAS_PRESSED.load(Ordering::SeqCst)) {
+        let _ = signal_hook::low_level::emulate_default_handler(SIGINT);
+    }
+}
+
+fn set_handler(interrupt: &CtrlC, waker: Option<SyncSender<NextLines>>) {
     let flag = interrupt.flag();
     let mut repeats = 0;
 
@@ -29,6 +59,7 @@ pub fn install(interrupt: &CtrlC, waker: Option<SyncSender<NextLines>>) {
         let was_set = flag.swap(true, Ordering::Relaxed);
         repeats = if was_set { repeats + 1 } else { 0 };
         if repeats >= MAX_REPEATS {
+            pass_on(SessionStatus::Failed);
             process::exit(SessionStatus::Interrupted as i32);
         }
         if let Some(waker) = &waker {

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use kvsim_core::storage::directory::LockHolder;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
@@ -44,7 +45,7 @@ pub enum SessionStatus {
     Undecided = 3,
     /// A command from the shell has read a key that has no value.
     MissingKey = 4,
-    /// Interrupted by Ctrl-C: 128 + SIGINT.
+    /// Interrupted by Ctrl-C: 128 + SIGINT, as a shell reports a death by that signal.
     Interrupted = 130,
 }
 
@@ -62,6 +63,10 @@ pub enum ReplError {
     Cluster(Error),
     /// E121: an fsync of the data directory has failed, for this reason.
     NotSynced(String),
+    /// E102: a read from the shell needs a cluster, and this directory has none.
+    NoCluster(String),
+    /// E110: a session that waits for a person has the data directory.
+    InUse { directory: String, pid: u32, holder: LockHolder },
     /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
     Members(String),
     /// E144: `kvsim ui` cannot listen on the port.
@@ -105,6 +110,19 @@ impl ReplError {
                 let diagnostic = Diagnostic::new(ErrorCode::WriteFailed, message);
                 Diagnostic { is_indeterminate: true, ..diagnostic }
                     .hint("check the disk, then start kvsim again and read their keys")
+            }
+            Self::NoCluster(directory) => Diagnostic::new(
+                ErrorCode::MissingFiles,
+                format!("there is no cluster in {directory}"),
+            )
+            .hint("check the working directory, `--data-dir` and `KVSIM_DATA_DIR`"),
+            Self::InUse { directory, pid, holder } => {
+                let (session, hint) = match holder {
+                    LockHolder::Prompt => ("a prompt", "type the command there, or `exit` it"),
+                    LockHolder::Page => ("a page", "type the command there, or stop `kvsim ui`"),
+                };
+                let message = format!("{directory} is in use by {session} (process {pid})");
+                Diagnostic::new(ErrorCode::InUse, message).hint(hint)
             }
             Self::Members(conflict) => {
                 Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(

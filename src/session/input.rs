@@ -118,7 +118,7 @@ impl Input {
         self.parsed.as_ref().ok().map(|parsed| &parsed.command)
     }
 
-    /// Returns the first of the commands `names` that the statement is, or was probably meant to be.
+    /// Returns the first of the commands `names` that the statement is, or probably means.
     /// A line that cannot be split may hold several.
     pub fn find_among(&self, names: &[&str]) -> Option<&'static str> {
         let is_named = |name: &&str| names.contains(name);

@@ -36,6 +36,7 @@ use kvsim_sim::api::{Backend, Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
+pub use self::inputs::EarlyInput;
 pub use self::journal::Branch;
 use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
@@ -69,6 +70,8 @@ pub struct Simulation {
     interrupt: CtrlC,
     /// The unfinished `advance` entry of [`Simulation::run_time`], for the page or `watch`.
     running_advance: Option<Entry>,
+    /// The input for the next `load` of its pipe.
+    pub early_input: Option<EarlyInput>,
     /// The title of the recording.
     pub title: String,
     /// True if `back` and `redo` count a read as a change, as they do in an exercise.
@@ -144,6 +147,7 @@ impl Simulation {
             directory,
             interrupt,
             running_advance: None,
+            early_input: None,
             title: String::new(),
             counts_reads: false,
         };
@@ -308,10 +312,14 @@ impl Simulation {
         let mut entry = Entry::new(typed, Action::Nothing);
         let hash_before = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
-        let open_input = |path: &Path| self.journal.inputs.open(path);
+        let early_input = EarlyInput::take_for(&mut self.early_input, &command);
+        let open_input = |path: &Path| match &early_input {
+            Some(_) => inputs::reopen(early_input.clone()),
+            None => self.journal.inputs.open(path),
+        };
         let result =
             self.player.play_command(&mut entry, &command, effect, &open_input, &mut on_progress);
-        let input = self.journal.inputs.finish();
+        let input = early_input.or_else(|| self.journal.inputs.finish());
         let has_run_events = self.cluster().inspect().event_hash() != hash_before;
         let has_taken_time = entry.outcome.ended != entry.outcome.began;
 

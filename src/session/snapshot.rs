@@ -17,7 +17,7 @@ use std::sync::Arc;
 use kvsim_core::storage::directory::rewrite;
 use kvsim_core::storage::disk::{Disk, is_inside};
 
-use super::spool::{Spool, SpoolReader};
+use crate::command::spool::{Spool, SpoolReader};
 
 /// The files of a data directory at one moment.
 #[derive(Debug)]

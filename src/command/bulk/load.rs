@@ -10,7 +10,7 @@ mod conflicts;
 use std::io;
 use std::path::Path;
 
-use kvsim_core::types::{Diagnostic, ErrorCode, Key, LimitError};
+use kvsim_core::types::{Diagnostic, ErrorCode, Key, LimitError, MAX_VALUE_CAP};
 use kvsim_sim::api::{Error, RequestOptions};
 
 use super::input::{FileProblem, Input, Pair, Row, Rows};
@@ -54,7 +54,8 @@ impl Load<'_> {
         open_input: OpenFn<'_>,
         progress: ProgressFn<'_>,
     ) -> Result<LoadReport, CommandError> {
-        let mut file = self.open(open_input, backend.max_value()).map_err(|it| self.refuse(it))?;
+        let mut file = open(self.path, self.layout, open_input, backend.max_value())
+            .map_err(|it| self.refuse(it))?;
         let mut spool = self.parse(backend, &mut *file, progress)?;
         if !self.overwrites {
             conflicts::check(self, backend, &mut spool, progress)?;
@@ -63,7 +64,7 @@ impl Load<'_> {
 
         let mut notes = file.notes();
         if spool.rows() > spool.keys() {
-            let choice = match self.format() {
+            let choice = match format(self.path, self.layout) {
                 None => "column with `--as tsv --key COLUMN`",
                 Some(FileFormat::Csv | FileFormat::Tsv) => "column with `--key`",
                 Some(FileFormat::JsonLines) => "field with `--key`",
@@ -78,24 +79,6 @@ impl Load<'_> {
             bytes: if size > 0 { size } else { bytes_read },
             notes,
             took: puts.took,
-        })
-    }
-
-    fn format(&self) -> Option<FileFormat> {
-        self.layout.format.or(FileFormat::from_path(self.path))
-    }
-
-    /// Opens the file with the reader for its format.
-    fn open(&self, open_input: OpenFn<'_>, max_value: usize) -> Result<Box<dyn Rows>, FileProblem> {
-        // The native format escapes a byte as at most four, but JSON as up to six. So double the
-        // limit.
-        let input = Input::open(self.path, open_input, 2 * lines::max_line(max_value))?;
-        let layout = self.layout;
-        Ok(match self.format() {
-            None => Box::new(lines::LineReader::new(input)),
-            Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
-            Some(FileFormat::Tsv) => Box::new(table::TableReader::tsv(input, layout)),
-            Some(FileFormat::JsonLines) => Box::new(json_lines::JsonReader::new(input, layout)),
         })
     }
 
@@ -238,6 +221,45 @@ impl Load<'_> {
         let remedy = "check the free space of the directory for temporary files";
         CommandError::file(&shown_name(self.path), &problem, &consequence, remedy)
     }
+}
+
+/// Reads a file as far as a `load` on any cluster would: to its end, or until it is certain to be
+/// refused, because a pipe may never end.
+pub(crate) fn read_ahead(path: &Path, layout: &FileLayout, open_input: OpenFn<'_>) {
+    let Ok(mut file) = open(path, layout, open_input, MAX_VALUE_CAP) else { return };
+    let mut bad_rows = 0;
+    let mut memory = 0;
+    while bad_rows < MAX_BAD_ROWS && memory <= MAX_MEMORY_GIB << 30 {
+        match file.next() {
+            Ok(Some(Row::Pair(pair))) if check_limits(&pair, MAX_VALUE_CAP).is_ok() => {
+                memory += memory_for(&pair, 1)
+            }
+            Ok(Some(Row::Pair(_) | Row::Bad(_))) => bad_rows += 1,
+            Ok(Some(Row::Skipped)) => {}
+            Ok(None) | Err(_) => return,
+        }
+    }
+}
+
+fn format(path: &Path, layout: &FileLayout) -> Option<FileFormat> {
+    layout.format.or(FileFormat::from_path(path))
+}
+
+/// Opens a file with the reader for its format.
+fn open(
+    path: &Path,
+    layout: &FileLayout,
+    open_input: OpenFn<'_>,
+    max_value: usize,
+) -> Result<Box<dyn Rows>, FileProblem> {
+    // The native format escapes a byte as at most four, but JSON as up to six. So double the limit.
+    let input = Input::open(path, open_input, 2 * lines::max_line(max_value))?;
+    Ok(match format(path, layout) {
+        None => Box::new(lines::LineReader::new(input)),
+        Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
+        Some(FileFormat::Tsv) => Box::new(table::TableReader::tsv(input, layout)),
+        Some(FileFormat::JsonLines) => Box::new(json_lines::JsonReader::new(input, layout)),
+    })
 }
 
 /// Returns the error for Ctrl-C before the first put.

@@ -10,6 +10,7 @@ use super::*;
 use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
 use crate::command::response::LoadReport;
+use crate::command::spool::SpoolReader;
 use crate::command::units;
 
 mod checks;
@@ -25,6 +26,12 @@ fn cluster() -> Cluster {
 /// Loads a file with this content into a new cluster.
 fn loaded(content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
     loaded_as(None, content)
+}
+
+fn bytes_of(mut lines: SpoolReader) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    io::copy(&mut lines, &mut bytes).unwrap();
+    bytes
 }
 
 fn loaded_as(
@@ -126,7 +133,7 @@ proptest! {
             panic!("{dumped:?}")
         };
 
-        let (mut target, result) = loaded_as(Some(format), &content);
+        let (mut target, result) = loaded_as(Some(format), &bytes_of(content));
         prop_assert_eq!(result.unwrap().keys, keys.len() as u64);
         for (key, value) in &keys {
             prop_assert_eq!(read(&mut target, key.as_bytes()).value, Some(value.as_bytes().into()));

@@ -61,10 +61,11 @@ pub(crate) fn result_only(name: &str, response: &Response) -> Option<Vec<u8>> {
         Response::Ttl(read) => out.line(&time_left(read)),
         Response::Exists(read) => out.line(&read.value.is_some().to_string()),
         Response::Put(put) if name == "incr" => out.value(Some(&put.value)),
-        // As in redis-cli, a missing key keeps its line.
-        Response::GetMany(reads) if response.ok() => {
-            for read in reads.iter().flat_map(|key| &key.result) {
-                out.raw(read.value.as_deref().unwrap_or_default());
+        // As in redis-cli, a missing key keeps its line. So does one that could not be read.
+        Response::GetMany(reads) => {
+            for KeyResult { result, .. } in reads {
+                let value = result.as_ref().ok().and_then(|read| read.value.as_deref());
+                out.raw(value.unwrap_or_default());
             }
         }
         Response::Count { keys, .. } => out.line(&keys.to_string()),

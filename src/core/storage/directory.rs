@@ -2,7 +2,7 @@
 //!
 //! | name | content |
 //! |---|---|
-//! | `LOCK` | the id of the process that has locked the directory |
+//! | `LOCK` | the id of the process that has locked the directory, and maybe its [`LockHolder`] |
 //! | `FORMAT` | the [`Manifest`], and whether the directory has nodes |
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being created, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
@@ -60,6 +60,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use self::aside::AsideState;
 pub use self::closing::{ClosedWals, WalState};
 use self::locking::DirLock;
+pub use self::locking::LockHolder;
 pub use self::wals::{
     IncompleteWals, WalSummary, expect_empty_cluster, missing_wal_note, wal_identity,
 };
@@ -178,6 +179,13 @@ impl LockedDir {
         rewrite::recover(&*disk)
             .map_err(|error| StorageError::creating(&display_path(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
+    }
+
+    /// Tells the processes that find the directory locked who has it.
+    pub fn name_holder(&self, holder: LockHolder) {
+        if let Some(lock) = &self.lock {
+            lock.name_holder(holder);
+        }
     }
 }
 

@@ -18,10 +18,10 @@ use kvsim_core::types::clock::boot_id;
 use kvsim_sim::cluster::Backing;
 
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, check_interrupt};
+use crate::command::spool::SpoolReader;
 use crate::command::{CommandError, escape};
 use crate::session::CtrlC;
 use crate::session::snapshot::{CHUNK_BYTES, SnapshotError};
-use crate::session::spool::SpoolReader;
 use crate::session::tracked_disk::TrackedDisk;
 
 /// A locked data directory.

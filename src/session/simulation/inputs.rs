@@ -9,12 +9,14 @@
 //! that it has read, and a replay reads them through [`reopen`].
 
 use std::cell::RefCell;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
-use std::path::Path;
+use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Read, Write};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::command::files::{self, InputFile};
-use crate::session::spool::{Spool, SpoolReader};
+use crate::command::grammar::BulkCommand;
+use crate::command::spool::{Spool, SpoolReader};
+use crate::command::{Command, CommandError, bulk, paths};
 
 /// The input of all commands of a session. They share one [`Spool`], an append-only temporary file,
 /// to use only one file descriptor.
@@ -34,6 +36,40 @@ struct Copier {
 pub struct KeptInput {
     bytes: SpoolReader,
     reached_end: bool,
+}
+
+/// The input of a `load` that has not run yet. Its pipe is read before the data directory is
+/// locked, because the writer may need that lock: `kvsim dump - | kvsim load -`.
+pub struct EarlyInput {
+    path: PathBuf,
+    bytes: KeptInput,
+}
+
+impl EarlyInput {
+    /// Reads the input of `command`, if that loads from a pipe or a device.
+    pub fn read(command: &Command) -> Result<Option<EarlyInput>, CommandError> {
+        let Command::Bulk(BulkCommand::Load { path, layout, .. }) = command else {
+            return Ok(None);
+        };
+        let is_refused = paths::is_stream(path) && io::stdin().is_terminal();
+        if is_refused || (!paths::is_stream(path) && path.is_file()) {
+            return Ok(None);
+        }
+
+        let inputs = Inputs::default();
+        bulk::read_ahead(path, layout, &|path| inputs.open(path));
+        let input = inputs.finish().map(|bytes| EarlyInput { path: path.clone(), bytes });
+        let Some(why) = inputs.error() else { return Ok(input) };
+        let problem = format!("it cannot be kept in a temporary file ({why})");
+        let remedy = "load a file, or set `TMPDIR` to a directory with enough space";
+        Err(CommandError::file("the input", &problem, "nothing was loaded", remedy))
+    }
+
+    /// Takes the bytes out of `slot`, if they are the input of `command`.
+    pub fn take_for(slot: &mut Option<EarlyInput>, command: &Command) -> Option<KeptInput> {
+        let Command::Bulk(BulkCommand::Load { path, .. }) = command else { return None };
+        slot.take_if(|input| input.path == *path).map(|input| input.bytes)
+    }
 }
 
 /// A reader that copies what is consumed. It has no buffer of its own, which would take lines away

@@ -1,23 +1,27 @@
 //! Ctrl-C in scripts and pipes: the command stops, acknowledged writes are kept, and the program
-//! exits with 130.
+//! dies of the signal.
 
 #![cfg(unix)]
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command};
+
+use libc::SIGINT;
 
 use crate::cli::exit::spawn;
 use crate::cli::{kvsim, parsed, text};
 
-/// Sends SIGINT, as a terminal does on Ctrl-C. Gives the exit code and standard error.
+/// Sends SIGINT, as a terminal does on Ctrl-C. Gives the signal that has ended the program, and
+/// standard error.
 pub(super) fn interrupt(mut child: Child) -> (Option<i32>, String) {
     let killed =
         Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill");
     assert!(killed.success());
-    let code = child.wait().expect("its end").code();
+    let signal = child.wait().expect("its end").signal();
     let mut said = String::new();
     child.stderr.take().expect("its errors").read_to_string(&mut said).expect("text");
-    (code, said)
+    (signal, said)
 }
 
 #[test]
@@ -29,7 +33,7 @@ fn interrupted_script_reports_its_clients() {
         let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
         output.next().expect("the start of the clients").expect("text");
 
-        assert_eq!(interrupt(child).0, Some(130));
+        assert_eq!(interrupt(child).0, Some(SIGINT));
         let report = output.next().expect("a report").expect("text");
         assert_eq!(parsed(&report)["done"], true);
     }
@@ -47,8 +51,8 @@ fn interrupted_load_keeps_acknowledged_lines() {
     let notes = BufReader::with_capacity(1, child.stderr.as_mut().expect("its notes"));
     let report =
         notes.lines().map_while(Result::ok).find(|line| line.starts_with('{')).expect("a report");
-    let (code, said) = interrupt(child);
-    assert_eq!(code, Some(130), "{said}");
+    let (signal, said) = interrupt(child);
+    assert_eq!(signal, Some(SIGINT), "{said}");
     assert!(said.ends_with("The data is saved in d.\n"), "{said}");
 
     let stopped = said.lines().rfind(|line| line.starts_with('{')).map(parsed).expect("an error");
@@ -80,9 +84,23 @@ fn sigint_ends_script_waiting_for_input() {
     writeln!(input, "put a 1").expect("a line");
     let mut output = BufReader::new(child.stdout.take().expect("its output"));
     output.read_line(&mut String::new()).expect("an answer");
-    let (code, said) = interrupt(child);
-    assert_eq!(code, Some(130), "{said}");
+    let (signal, said) = interrupt(child);
+    assert_eq!(signal, Some(SIGINT), "{said}");
     assert!(said.contains("Stopped before line 2. All earlier commands have run.\n"), "{said}");
     assert!(said.ends_with("The data is saved in d.\n"), "{said}");
     drop(input);
+}
+
+/// The keys are more than a pipe holds, so Ctrl-C comes after the command, while they are printed.
+#[test]
+fn sigint_after_the_command_still_ends_the_caller() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    kvsim(folder.path()).args(["fill", "20000", "--data-dir", "d"]).assert().success();
+    let mut child = spawn(folder.path(), &["keys", "--data-dir", "d"]);
+    let mut keys = BufReader::new(child.stdout.take().expect("its output")).lines();
+    keys.next().expect("a key").expect("text");
+
+    Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill");
+    assert_eq!(keys.count(), 19_999);
+    assert_eq!(child.wait().expect("its end").signal(), Some(SIGINT));
 }

@@ -81,7 +81,7 @@ fn kill_during_a_wait_resumes_at_its_end() {
 #[test]
 fn ctrl_c_during_a_wait_keeps_the_true_time() {
     let (folder, child) = waiting_session();
-    assert_eq!(crate::cli::interrupt::interrupt(child).0, Some(130));
+    assert_eq!(crate::cli::interrupt::interrupt(child).0, Some(libc::SIGINT));
     // Without the shutdown marker, the directory is as a kill right after Ctrl-C leaves it.
     fs::remove_file(folder.path().join("d/_CLOSED")).expect("a marker");
     assert_eq!(KilledSession { folder }.reopen().1.as_deref(), Some("red"));
@@ -99,13 +99,14 @@ fn waiting_session() -> (TempDir, Child) {
     (folder, child)
 }
 
-/// Returns a session on the directory `d` that has answered `commands`.
+/// Returns a session on the directory `d` that has answered `commands`. The last command only marks
+/// that, and never reaches the cluster, which could make it save its clock.
 fn session_after(commands: &str) -> (TempDir, Child) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut child = spawn(folder.path(), &["--data-dir", "d", "--format", "json"]);
-    writeln!(child.stdin.as_mut().expect("its input"), "{commands}; clock").expect("a line");
+    writeln!(child.stdin.as_mut().expect("its input"), "{commands}; timing off").expect("a line");
     let mut output = BufReader::new(child.stdout.as_mut().expect("its output")).lines();
-    assert!(output.any(|line| parsed(&line.expect("text"))["command"] == "clock"));
+    assert!(output.any(|line| parsed(&line.expect("text"))["command"] == "timing"));
     (folder, child)
 }
 

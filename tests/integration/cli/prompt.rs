@@ -69,12 +69,13 @@ fn see(terminal: &mut OsSession, text: &str) {
     }
 }
 
-/// What was printed until the program ended, and its exit code.
+/// What was printed until the program ended, and its exit code, or minus the signal that ended it.
 fn rest_of(mut terminal: OsSession) -> (String, i32) {
     let rest = terminal.expect(Eof).expect("the end");
     let rest = String::from_utf8_lossy(rest.as_bytes()).into_owned();
     match terminal.get_process().wait().expect("its end") {
         WaitStatus::Exited(_, code) => (rest, code),
+        WaitStatus::Signaled(_, signal, _) => (rest, -(signal as i32)),
         other => panic!("{other:?}"),
     }
 }
@@ -676,7 +677,7 @@ fn ctrl_c_ends_demo_mid_chapter() {
     see(&mut terminal, "kvsim> advance 1000h");
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
-    assert_eq!(code, 130);
+    assert_eq!(code, -libc::SIGINT);
     assert!(!rest.contains("The end"), "{rest}");
 }
 
@@ -836,4 +837,13 @@ fn watch_polls_real_nodes() {
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "Waited ");
     assert_eq!(end_of(terminal), 1);
+}
+
+#[test]
+fn refusal_names_the_prompt_that_has_the_directory() {
+    let folder = temporary();
+    let _terminal = start(folder.path(), &["--data-dir", "d"]);
+    let output = crate::cli::kvsim(folder.path()).args(["--data-dir", "d", "-c", "count"]).output();
+    let said = crate::cli::text(&output.expect("the program").stderr);
+    assert!(said.contains("[KV-E110]: d is in use by a prompt (process "), "{said}");
 }

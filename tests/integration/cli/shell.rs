@@ -1,10 +1,11 @@
 //! The commands on keys from the shell: `kvsim put apple red`, `$(kvsim get apple)`.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use kvsim_core::storage::directory::LockedDir;
 use tempfile::{TempDir, tempdir};
 
 use crate::cli::{kvsim, parsed, text};
@@ -21,6 +22,14 @@ fn read(directory: &TempDir, line: &str) -> (String, i32) {
     let (output, errors, code) = shell(directory.path(), &line.split(' ').collect::<Vec<_>>());
     assert_eq!(errors, "", "{line}");
     (output, code)
+}
+
+/// Returns `kvsim` with these arguments, on the default data directory and without any output.
+fn program(directory: &TempDir, arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(arguments).args(["--data-dir", "kvsim-data"]).current_dir(directory.path());
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    command
 }
 
 /// Returns a directory in which these lines have run.
@@ -101,8 +110,10 @@ fn read_or_mistake_creates_nothing() {
     fs::create_dir(directory.path().join("empty")).expect("a directory");
     for (line, code, message) in [
         ("get a", 4, "there is no cluster in ./kvsim-data"),
-        ("get a --data-dir empty", 4, "there is no cluster in empty"),
-        ("keys --data-dir typo", 0, "there is no cluster in typo"),
+        ("get a --data-dir empty", 1, "[KV-E102]: there is no cluster in empty"),
+        ("keys --data-dir typo", 1, "[KV-E102]: there is no cluster in typo"),
+        ("dump backup.tsv", 1, "[KV-E102]: there is no cluster in ./kvsim-data"),
+        ("dump - --data-dir typo", 1, "[KV-E102]: there is no cluster in typo"),
         ("gte a", 2, "`kvsim get KEY`"),
         ("delete a", 2, "`kvsim del KEY ..`"),
         ("kill node1", 2, "type `kill` at the prompt"),
@@ -154,22 +165,137 @@ fn calls_side_by_side_take_turns() {
     assert_eq!(read(&directory, "get n").0, "4\n");
 }
 
-/// The list is longer than a pipe holds, so `keys` is still writing it when `get` starts.
+#[test]
+fn directory_with_only_a_lock_has_no_cluster() {
+    let directory = after(&[]);
+    fs::create_dir(directory.path().join("d")).expect("a directory");
+    fs::write(directory.path().join("d/LOCK"), "1\n").expect("a file");
+    for _ in 0..2 {
+        kvsim(directory.path()).env("KVSIM_DATA_DIR", "d").arg("count").assert().code(1);
+    }
+}
+
+#[test]
+fn slow_network_does_not_keep_a_directory_closed() {
+    let directory = after(&["put apple red --latency 300ms"]);
+    assert_eq!(read(&directory, "get apple --latency 300ms"), ("red\n".to_owned(), 0));
+    let (reply, _) = read(&directory, "get apple --latency 300ms --format json");
+    assert!(parsed(&reply)["virtual_us"].as_u64() >= Some(600_000), "{reply}");
+}
+
+#[test]
+fn failed_read_of_mget_keeps_its_line() {
+    let directory = after(&["fill 20"]);
+    let keys: Vec<String> = (1..=20).map(|number| format!("key{number}")).collect();
+    let mut arguments = vec!["mget", "--timeout", "1100us"];
+    arguments.extend(keys.iter().map(String::as_str));
+    let (output, errors, code) = shell(directory.path(), &arguments);
+
+    assert_eq!((output.lines().count(), code), (20, 1), "{output}");
+    for (key, line) in keys.iter().zip(output.lines()) {
+        let has_failed = errors.contains(&format!(" {key}: "));
+        assert_eq!(line, if has_failed { String::new() } else { key.replace("key", "value") });
+    }
+}
+
+/// The result is longer than a pipe holds, so it is still being written when `get` starts.
 #[test]
 fn reader_of_a_result_can_use_the_directory() {
     let long_key = |number: u32| format!("{number:01000}");
-    let pairs: Vec<String> = (0..100).map(|number| format!("{} x", long_key(number))).collect();
+    let pairs: Vec<String> = (0..200).map(|number| format!("{} x", long_key(number))).collect();
     let directory = after(&[]);
     kvsim(directory.path()).write_stdin(format!("mput {}", pairs.join(" "))).assert().success();
 
-    let mut keys = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    keys.args(["keys", "--data-dir", "kvsim-data"]).current_dir(directory.path());
-    let mut keys = keys.stdout(Stdio::piped()).spawn().expect("the program");
-    let mut lines = BufReader::new(keys.stdout.take().expect("a pipe")).lines();
-    let first = lines.next().expect("a key").expect("text");
-    assert_eq!(read(&directory, &format!("get {first}")).0, "x\n");
-    assert_eq!(lines.count(), 99);
-    assert!(keys.wait().expect("its end").success());
+    for command in [&["keys"][..], &["dump", "-"]] {
+        let mut writer = program(&directory, command).stdout(Stdio::piped()).spawn().expect("it");
+        let mut lines = BufReader::new(writer.stdout.take().expect("a pipe")).lines();
+        let first = lines.next().expect("a key").expect("text");
+        assert_eq!(read(&directory, &format!("get {}", &first[..1_000])).0, "x\n");
+        assert_eq!(lines.count(), 199);
+        assert!(writer.wait().expect("its end").success());
+    }
+}
+
+/// The input is longer than a pipe holds, so `load` is reading it when `get` starts.
+#[test]
+fn writer_of_a_load_can_use_the_directory() {
+    let directory = after(&["put a 1"]);
+    let mut commands = vec![&["load", "-"][..], &["-c", "load -"]];
+    if cfg!(unix) {
+        commands.push(&["load", "/dev/stdin"]);
+    }
+    for (number, command) in commands.into_iter().enumerate() {
+        let mut load = program(&directory, command).stdin(Stdio::piped()).spawn().expect("it");
+        let mut input = load.stdin.take().expect("a pipe");
+        writeln!(input, "long\t{}", "x".repeat(200_000)).expect("a line");
+        write!(input, "copy{number}\t{}", read(&directory, "get a").0).expect("a line");
+        drop(input);
+        assert!(load.wait().expect("its end").success());
+        assert_eq!(read(&directory, &format!("get copy{number}")).0, "1\n");
+    }
+}
+
+#[test]
+fn endless_bad_input_is_refused() {
+    let directory = after(&[]);
+    let mut load = program(&directory, &["load", "-"]).stdin(Stdio::piped()).spawn().expect("it");
+    let mut input = load.stdin.take().expect("a pipe");
+    let written = (0..1_000).take_while(|_| input.write_all(&b"y\n".repeat(5_000)).is_ok()).count();
+    assert!(written < 1_000);
+    assert_eq!(load.wait().expect("its end").code(), Some(1));
+}
+
+/// Each holder stays for less time than a call waits, but together they stay longer.
+#[test]
+#[ignore = "slow"]
+#[expect(clippy::disallowed_methods, reason = "what happens meanwhile is what is tried")]
+fn call_waits_while_the_lock_changes_hands() {
+    let directory = after(&["put a 1"]);
+    let path = directory.path().join("kvsim-data");
+    let lock = LockedDir::lock(&path).expect("the lock");
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(read(&directory, "get a").0, "1\n"));
+        for pid in 1..=14 {
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            // Releasing the lock would let the call in, so only act as a new holder.
+            if cfg!(unix) {
+                fs::write(path.join("LOCK"), format!("{pid}\n")).expect("a file");
+            } else {
+                break;
+            }
+        }
+        drop(lock);
+    });
+}
+
+#[cfg(unix)]
+#[test]
+#[ignore = "slow"]
+fn cities_go_through_a_pipeline_among_readers() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    let directory = after(&[]);
+    let rows = crate::cities::cities().into_iter().map(|(key, value)| format!("{key}\t{value}\n"));
+    let mut load = kvsim(directory.path());
+    load.args(["load", "-"]).write_stdin(rows.collect::<String>()).assert().success();
+    let count = read(&directory, "count");
+
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                assert_eq!(read(&directory, "count"), count);
+            }
+        });
+        let script =
+            r#"set -eo pipefail; for _ in {1..20}; do "$0" dump - | cat | "$0" load -; done"#;
+        let mut bash = Command::new("bash");
+        bash.args(["-c", script, env!("CARGO_BIN_EXE_kvsim")]).current_dir(directory.path());
+        let output = bash.env_remove("KVSIM_DATA_DIR").output();
+        is_done.store(true, Ordering::Relaxed);
+        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+    });
+    assert_eq!(read(&directory, "count"), count);
 }
 
 #[test]

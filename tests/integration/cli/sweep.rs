@@ -343,6 +343,7 @@ fn sweep_without_data_saves_no_empty_plot() {
 #[cfg(unix)]
 #[test]
 fn interrupt_prints_the_finished_runs() {
+    use std::os::unix::process::ExitStatusExt;
     use std::process::Command;
 
     let folder = tempfile::tempdir().unwrap();
@@ -364,7 +365,7 @@ fn interrupt_prints_the_finished_runs() {
     );
 
     let output = child.wait_with_output().unwrap();
-    assert_eq!(output.status.code(), Some(130));
+    assert_eq!(output.status.signal(), Some(libc::SIGINT));
     let runs = objects(&output.stdout)[0]["runs"].clone();
     assert_eq!((runs.as_array().unwrap().len(), &runs[0]["part"]), (1, &"short".into()));
 }

@@ -623,7 +623,7 @@ fn hung_node_does_not_block_client() {
     let (said, code) = talk.end();
     assert!(said.contains("`get` stopped"), "{code:?} {said}");
     assert!(!said.contains("changed"), "{code:?} {said}");
-    assert!(code == Some(130), "{code:?} {said}");
+    assert!(code.is_none(), "it must die of the signal: {code:?} {said}");
 }
 
 /// Sends SIGINT to a client that waits for a node by now.

@@ -231,7 +231,7 @@ impl StoppedCommand {
         let (_, rest) = printed.split_once(prefix).unwrap_or_else(|| panic!("{printed}"));
         let last: u64 = rest.split(' ').next().unwrap().parse().unwrap();
         assert!(stored.iter().all(|number| *number <= last), "{stored:?}: {printed}");
-        assert_eq!(*exit_code, Some(130), "{printed}");
+        assert_eq!(*exit_code, None, "it must die of the signal: {printed}");
     }
 }
 

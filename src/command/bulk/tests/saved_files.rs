@@ -12,7 +12,7 @@ fn contents(format: Option<FileFormat>, file: &[u8]) -> String {
 
 fn dumped(cluster: &mut Cluster, format: Option<FileFormat>) -> (Vec<u8>, DumpSize) {
     match dump(cluster, Path::new("-"), format, &RequestOptions::default(), &mut |_| {}) {
-        Ok(Response::Dumped { lines: Some(lines), size, .. }) => (lines, size),
+        Ok(Response::Dumped { lines: Some(lines), size, .. }) => (bytes_of(lines), size),
         other => panic!("{other:?}"),
     }
 }

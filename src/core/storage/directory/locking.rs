@@ -14,7 +14,28 @@ use std::path::Path;
 use super::{LOCK, display_path, read_text};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, RealDisk, if_found};
+use crate::types::named_enum;
 use crate::types::sync::process::OwnerProcess;
+
+named_enum! {
+    /// A session that keeps its data directory locked until a person ends it.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum LockHolder {
+        /// The interactive prompt.
+        Prompt = "prompt",
+        /// `kvsim ui`.
+        Page = "page",
+    }
+}
+
+impl LockHolder {
+    /// Returns the holder that the LOCK file of the directory at `path` names, if any.
+    pub fn of(path: &Path) -> Option<LockHolder> {
+        let text = read_text(&RealDisk::new(path).ok()?, LOCK, MAX_LOCK_BYTES).ok()?;
+        let name = text.lines().nth(1)?;
+        LockHolder::ALL.into_iter().find(|holder| holder.name() == name)
+    }
+}
 
 /// The lock on a data directory, released on drop.
 #[derive(Debug)]
@@ -30,10 +51,8 @@ impl DirLock {
     pub(super) fn acquire(disk: &RealDisk, path: &Path) -> Result<DirLock, StorageError> {
         let lock_error = |error| StorageError::creating(&display_path(&path.join(LOCK)), &error);
         let in_use = || {
-            let pid = match read_text(disk, LOCK, MAX_PID_BYTES) {
-                Ok(text) => text.trim().parse().ok(),
-                Err(_) => None,
-            };
+            let text = read_text(disk, LOCK, MAX_LOCK_BYTES).unwrap_or_default();
+            let pid = text.lines().next().and_then(|line| line.parse().ok());
             StorageError::InUse { directory: display_path(path), pid }
         };
 
@@ -66,6 +85,13 @@ impl DirLock {
         result.map_err(lock_error)?;
         Ok(lock)
     }
+
+    /// Adds the `holder` to LOCK, on the line after the process's id.
+    pub(super) fn name_holder(&self, holder: LockHolder) {
+        let mut file = self.files.last().expect("LOCK is the last file");
+        // Only the wording of another process's error depends on it.
+        let _ = writeln!(file, "{}", holder.name());
+    }
 }
 
 impl Drop for DirLock {
@@ -82,4 +108,4 @@ impl Drop for DirLock {
 }
 
 /// The read limit for LOCK.
-const MAX_PID_BYTES: u64 = 32;
+const MAX_LOCK_BYTES: u64 = 32;

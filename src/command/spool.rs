@@ -1,5 +1,6 @@
-//! Append-only storage for the bytes that a replay needs. All but the smallest spools live in an
-//! anonymous temporary file, which disappears with the process.
+//! Append-only storage for bytes that are needed later, as by a replay or by the reader of
+//! `dump -`. All but the smallest spools live in an anonymous temporary file, which disappears with
+//! the process.
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
