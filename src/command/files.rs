@@ -14,7 +14,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
 
-use kvsim_core::storage::directory::{FORMAT, LOCK};
+use kvsim_core::storage::directory::{self, FORMAT, LOCK};
 use tempfile::NamedTempFile;
 
 use super::paths::is_stream;
@@ -196,13 +196,7 @@ pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
 /// Fsyncs the parent directory of `path`. Otherwise a power loss could undo the rename that created
 /// `path`.
 pub(crate) fn sync_name(path: &Path) -> Result<(), CommandError> {
-    // Windows cannot open a directory as a file.
-    if !cfg!(unix) {
-        return Ok(());
-    }
-
-    let result = File::open(parent(path)).and_then(|directory| directory.sync_all());
-    result.map_err(|error| {
+    directory::sync_name(path).map_err(|error| {
         CommandError::file(
             &escape::path(path),
             &error.to_string(),

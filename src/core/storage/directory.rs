@@ -640,7 +640,9 @@ fn listing_error(path: &Path, error: &io::Error) -> StorageError {
 
 /// Creates the directory durably and for its owner alone, unless it exists.
 fn create_if_missing(path: &Path) -> io::Result<()> {
-    if path.exists() {
+    let is_missing = |dir: &&Path| !dir.as_os_str().is_empty() && !dir.exists();
+    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    if missing.is_empty() {
         return Ok(());
     }
     let mut builder = fs::DirBuilder::new();
@@ -648,6 +650,11 @@ fn create_if_missing(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.recursive(true).create(path)?;
+    missing.into_iter().try_for_each(sync_name)
+}
+
+/// Makes the name of a new file or directory durable.
+pub fn sync_name(path: &Path) -> io::Result<()> {
     // The parent of a relative path with one part is empty, which cannot be opened.
     let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

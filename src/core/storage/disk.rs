@@ -22,6 +22,9 @@ pub use real::RealDisk;
 #[cfg(test)]
 mod tests;
 
+/// The words with which the error of a sync on a real disk begins.
+pub(super) const SYNC_FAILED: &str = "fsync failed";
+
 /// The most fsyncs that are issued at once. A disk takes several in little more than the time of
 /// one.
 pub const MAX_PARALLEL_SYNCS: usize = 16;

@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
+use super::disk::SYNC_FAILED;
 use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// An error in the data directory or in a WAL.
@@ -236,6 +237,7 @@ impl StorageError {
             Self::Permission { .. } => {
                 "give this user read and write permission, or choose another directory"
             }
+            Self::NotMade { why, .. } if why.starts_with(SYNC_FAILED) => "check the disk",
             Self::NotMade { .. } => "check the path, or choose another directory",
             Self::Unreadable { .. } => "fix the cause, then try again",
             Self::Interrupted | Self::SegmentReplaced { .. } => "try again",

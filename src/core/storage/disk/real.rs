@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io;
 
 use super::DiskFile;
+use super::SYNC_FAILED;
 use crate::storage::lock;
 use crate::types::sync::{Arc, Mutex};
 
@@ -67,7 +68,7 @@ impl DiskFile for RealFile {
     fn sync(&self) -> io::Result<()> {
         // This makes the length durable too: `fdatasync` writes the metadata that is needed to read
         // the data back.
-        self.file.sync_data()
+        self.file.sync_data().map_err(failed_sync)
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
@@ -124,4 +125,9 @@ fn is_system_entry(name: &str) -> bool {
     // macOS attribute files, trash directories, and deleted files that are still open.
     const PREFIXES: [&str; 5] = ["._", ".Trash", ".nfs", ".smbdelete", ".fuse_hidden"];
     NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Names the step in the error of a sync, which the system's own text does not.
+fn failed_sync(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{SYNC_FAILED}: {error}"))
 }

@@ -151,7 +151,11 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.directory(dir)?.sync_all()
+        match self.directory(dir)?.sync_all() {
+            // Some file systems, such as CIFS, cannot sync a directory. PostgreSQL goes on too.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => Ok(()),
+            result => result.map_err(super::failed_sync),
+        }
     }
 }
 
