@@ -37,6 +37,8 @@ pub(super) fn latency_summary(name: &str, help: &str, operations: &[OperationMet
             let seconds = std::time::Duration::from(latency).as_secs_f64();
             text += &format!("kvsim_{name}{{op=\"{kind}\",quantile=\"{quantile}\"}} {seconds}\n");
         }
+        let sum = std::time::Duration::from(op.total).as_secs_f64();
+        text += &format!("kvsim_{name}_sum{{op=\"{kind}\"}} {sum}\n");
         text += &format!("kvsim_{name}_count{{op=\"{kind}\"}} {}\n", op.ok);
     }
     text

@@ -5,7 +5,7 @@
 //! `Content-Length` and closes the connection after the request.
 
 use axum::http::header::{HOST, TRANSFER_ENCODING};
-use axum::http::{Method, Request};
+use axum::http::{Method, Request, StatusCode, Version};
 
 use super::MAX_HEADERS;
 use super::counters::HostileKind;
@@ -22,12 +22,21 @@ pub fn check<B>(request: &Request<B>) -> Result<(), HttpError> {
     if headers.get_all(TRANSFER_ENCODING).iter().count() > 1 {
         return Err(HttpError::malformed("the length of the body is given more than once"));
     }
+    // hyper decodes only `chunked`, and ignores the codings before it.
+    if let Some(codings) = headers.get(TRANSFER_ENCODING)
+        && !codings.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked")
+    {
+        let (what, remedy) = ("the transfer coding is not supported", "use only `chunked`");
+        return Err(HttpError::usage(StatusCode::NOT_IMPLEMENTED, what, remedy));
+    }
 
     let mut hosts = headers.get_all(HOST).iter();
-    let (Some(host), None) = (hosts.next(), hosts.next()) else {
-        return Err(HttpError::malformed("the request must have exactly one Host header"));
-    };
-    check_host(host.to_str().unwrap_or_default())?;
+    match (hosts.next(), hosts.next()) {
+        (Some(host), None) => check_host(host.to_str().unwrap_or_default())?,
+        // The health checks of load balancers may name no host. A browser always does.
+        (None, _) if request.version() == Version::HTTP_10 => {}
+        _ => return Err(HttpError::malformed("the request must have exactly one Host header")),
+    }
 
     if request.method() == Method::CONNECT {
         return Err(HttpError::malformed("this server is not a proxy"));

@@ -169,6 +169,12 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
     tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
 }
 
+/// Returns false if `If-Match` rules this entity tag out. A weak tag never matches.
+pub fn accepts_version(headers: &HeaderMap, etag: &str) -> bool {
+    let tags = entity_tags(headers, IF_MATCH);
+    tags.is_empty() || tags.iter().any(|tag| *tag == b"*" || *tag == etag.as_bytes())
+}
+
 /// Returns a write's precondition (RFC 9110, section 13.1).
 ///
 /// # Errors

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::header::{CONTENT_TYPE, ETAG};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::header::{CONTENT_RANGE, CONTENT_TYPE, ETAG};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
@@ -97,12 +97,19 @@ async fn read<S: Service>(
 
     let quorum = Quorum { replicas: read.replicas, acks: read.acks, needed: read.needed }.headers();
     let (Some(value), Some(version)) = (read.value, read.version) else {
+        // A precondition does not apply to a request that fails anyway (RFC 9110, section 13.2.1).
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
         let error = HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what));
         return Ok((quorum, error).into_response());
     };
 
     let etag = etag(version);
+    if !request::accepts_version(&headers, &etag) {
+        let what = format!("the key has another version, {version}");
+        let error = Diagnostic::new(ErrorCode::ConditionFailed, what).hint("omit `If-Match`");
+        let error = HttpError::new(StatusCode::PRECONDITION_FAILED, error);
+        return Ok((quorum, [(ETAG, etag)], error).into_response());
+    }
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
@@ -121,12 +128,21 @@ async fn read<S: Service>(
 async fn write<S: Service>(
     app: App<S>,
     client: Client,
+    method: Method,
     uri: Uri,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout", "increment"])?;
     let key = request::key(&uri)?;
+    if query.increment.is_some() && method == Method::PUT {
+        let what = "an increment cannot be a PUT, which clients repeat if its response is lost";
+        return Err(HttpError::bad_request(what, "send it as a POST"));
+    }
+    if headers.contains_key(CONTENT_RANGE) {
+        let what = "a part of a value cannot be written";
+        return Err(HttpError::bad_request(what, "send the whole value, without `Content-Range`"));
+    }
     let value = Value::from(request::value(body, app.limits.max_value, app.limits.body).await?);
 
     let action = match (query.increment, request::condition(&headers)?) {

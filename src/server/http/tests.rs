@@ -405,6 +405,18 @@ fn wrong_cluster_or_node_returns_421() {
 }
 
 #[test]
+fn head_follows_rfc_9112() {
+    let server = server();
+    let packed = "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\n\
+                  Transfer-Encoding: gzip, chunked\r\n\r\n1\r\nv\r\n0\r\n\r\n";
+    for (request, status) in [("GET /healthz HTTP/1.0\r\n\r\n", 200), (packed, 501)] {
+        let mut client = server.connect();
+        client.send(request);
+        assert_eq!(client.reply(false).unwrap().status, status, "{request}");
+    }
+}
+
+#[test]
 fn undecided_node_refuses_any_cluster() {
     let server = server();
     server.fake.phase.send_replace(Phase::Undecided);

@@ -113,7 +113,9 @@ impl OpStats {
             None => [0; 5],
         };
         let [mean, p50, p95, p99, max] = micros.map(Duration::from_micros);
-        OperationMetrics { kind, ok, failed, indeterminate, mean, p50, p95, p99, max }
+        let total = self.latencies.as_ref().map_or(0.0, |all| all.mean() * all.len() as f64);
+        let total = Duration::from_micros(total.round() as u64);
+        OperationMetrics { kind, ok, failed, indeterminate, total, mean, p50, p95, p99, max }
     }
 }
 

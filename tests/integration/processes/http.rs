@@ -33,6 +33,33 @@ fn etag_follows_the_value() {
 }
 
 #[test]
+fn get_honours_if_match() {
+    let mut world = World::new();
+    let http = Http::to(world.cluster(1)[0]);
+    let put = http.put("apple", "red");
+    let version = put.header("etag");
+    let status = |key, tags: &str| http.ask_with("GET", key, "", &[("If-Match", tags)]).status;
+    for tags in ["*", version, &format!("\"1.1.1\", {version}")] {
+        assert_eq!(status("/kv/apple", tags), 200, "{tags}");
+    }
+    for tags in ["\"1.1.1\"", &format!("W/{version}")] {
+        assert_eq!(status("/kv/apple", tags), 412, "{tags}");
+    }
+    assert_eq!(status("/kv/pear", "*"), 404);
+}
+
+#[test]
+fn write_that_would_be_misread_is_refused() {
+    let mut world = World::new();
+    let http = Http::to(world.cluster(1)[0]);
+    http.put("n", "41");
+    let increment = http.ask("PUT", "/kv/n?increment=1", "");
+    assert!(increment.status == 400 && increment.body.contains("POST"), "{increment:?}");
+    let part = http.ask_with("PUT", "/kv/n", "2", &[("Content-Range", "bytes 1-1/2")]);
+    assert_eq!((part.status, &*http.get("n").body), (400, "41"));
+}
+
+#[test]
 fn response_headers_list_replicas_and_acks() {
     let mut world = World::new();
     let http = Http::to(world.cluster(3)[0]);
@@ -103,7 +130,7 @@ fn reads_see_acknowledged_increments() {
         for http in [node; 3].map(Http::to) {
             scope.spawn(move || {
                 for _ in 0..20 {
-                    let sum = http.put("counter?increment=1", "").json()["value"]
+                    let sum = http.ask("POST", "/kv/counter?increment=1", "").json()["value"]
                         .as_str()
                         .unwrap()
                         .parse()
@@ -136,7 +163,7 @@ fn transaction_checks_reads_and_writes() {
         "{answer:?}"
     );
     assert_eq!([transfer, "{"].map(|body| http.ask("POST", "/txn", body).status), [412, 400]);
-    assert_eq!(http.put("bob?increment=-1", "").json()["value"], "99");
+    assert_eq!(http.ask("POST", "/kv/bob?increment=-1", "").json()["value"], "99");
     assert_eq!((http.get("ann").status, &*http.get("bob").body), (404, "99"));
 }
 

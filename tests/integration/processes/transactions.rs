@@ -187,7 +187,7 @@ impl HotKeys {
     }
 
     fn increment(&self, session: &Session) -> bool {
-        match session.ask("PUT", "/kv/counter?increment=1&", "") {
+        match session.ask("POST", "/kv/counter?increment=1&", "") {
             Ending::Done(_) => self.increments.fetch_add(1, SeqCst),
             Ending::Indeterminate => self.indeterminate_increments.fetch_add(1, SeqCst),
             Ending::Failed(_) => return false,

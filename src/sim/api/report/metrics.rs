@@ -163,6 +163,9 @@ pub struct OperationMetrics {
     pub failed: u64,
     /// Operations with an unknown effect, such as timed-out writes (E202).
     pub indeterminate: u64,
+    /// The sum of the latencies.
+    #[serde(skip)]
+    pub total: Duration,
     /// The mean latency.
     #[serde(rename = "mean_us")]
     pub mean: Duration,
