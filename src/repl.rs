@@ -177,7 +177,7 @@ impl Repl {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut *self.session, input, driver)?,
         };
-        if outcome.error.is_some() && self.current().keeps_data() {
+        if outcome.has_failed && self.current().keeps_data() {
             self.failed_file_command = file_command;
         }
         if outcome.may_need_transaction_warning() {

@@ -142,7 +142,7 @@ pub(super) fn dump(
     // List the keys. The scan skips the nodes that are down.
     let scanned = backend.scan()?;
     let notes = scan_notes(&scanned);
-    let Scanned { found, skipped, is_rebalancing } = scanned;
+    let Scanned { found, skipped, is_rebalancing, omitted } = scanned;
     if is_rebalancing {
         let remedy = "try again when the cluster has finished rebalancing";
         return Err(file_error("keys were moving between nodes", remedy));
@@ -166,7 +166,7 @@ pub(super) fn dump(
         })?;
         spool.flush().map_err(spool_error)?;
         let lines = spool.get_ref().since(0);
-        return Ok(Response::Dumped { size, client_keys, lines: Some(lines), notes });
+        return Ok(Response::Dumped { size, client_keys, omitted, lines: Some(lines), notes });
     }
 
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(write_error)?);
@@ -181,7 +181,7 @@ pub(super) fn dump(
     file.as_file().sync_all().map_err(write_error)?;
     file.persist_noclobber(path).map_err(|error| write_error(error.error))?;
     files::sync_name(path)?;
-    Ok(Response::Dumped { size, client_keys, lines: None, notes })
+    Ok(Response::Dumped { size, client_keys, omitted, lines: None, notes })
 }
 
 /// Returns a hint if the extension promises a well-known format that `dump` does not write.
@@ -244,7 +244,7 @@ fn write_lines(
 /// Reads every key as [`dump`] does, but writes no file. A replay of the session runs this in place
 /// of a `dump`.
 pub(super) fn read_all(backend: &mut dyn Backend, options: &RequestOptions) {
-    let Ok(Scanned { found, skipped, is_rebalancing }) = backend.scan() else { return };
+    let Ok(Scanned { found, skipped, is_rebalancing, .. }) = backend.scan() else { return };
     if is_rebalancing || has_unreadable_range(backend, &skipped, options) {
         return;
     }
@@ -358,6 +358,12 @@ pub(super) fn scan_notes<T>(scanned: &Scanned<T>) -> Vec<String> {
     );
     if scanned.is_rebalancing {
         notes.push(REBALANCING_NOTE.to_owned());
+    }
+    if !scanned.omitted.is_empty() {
+        let keys = counted(scanned.omitted.values().sum(), "key");
+        let kinds = scanned.omitted.iter().map(|(kind, count)| format!("{kind}: {count}"));
+        let kinds = kinds.collect::<Vec<_>>().join(", ");
+        notes.push(format!("left out {keys} of the store that kvsim cannot read ({kinds})"));
     }
     notes
 }

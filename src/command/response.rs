@@ -1,5 +1,7 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
+use std::collections::BTreeMap;
+
 use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
 use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
@@ -273,6 +275,9 @@ pub enum Response {
         size: DumpSize,
         /// The number of keys that were skipped, because they belong to the background clients.
         client_keys: u64,
+        /// The keys of another store that kvsim cannot read, by their kind. They fail the command.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        omitted: BTreeMap<String, u64>,
         #[serde(skip)]
         lines: Option<SpoolReader>,
         #[serde(skip)]
@@ -471,6 +476,7 @@ impl Response {
             Response::EachNode { results, .. } => results.iter().all(|node| node.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
+            Response::Dumped { omitted, .. } => omitted.is_empty(),
             Response::Findings(findings) => !findings.has_failed,
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::ClientsEnded(report) => {

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use super::live::never_connected;
+use super::live::connecting::never_connected;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{CacheMode, Duration, Key, Level, Levels, Value, Version};
 use kvsim_sim::api::{
@@ -166,7 +166,7 @@ pub(crate) struct Request<'a> {
     pub only_if_absent: bool,
     /// True for a get that must report the value's TTL.
     pub reads_ttl: bool,
-    /// The effect of a get on the caches of kvsim's nodes. Other stores ignore it.
+    /// The effect of a get on the store's caches. etcd ignores it.
     pub cache: CacheMode,
     /// The last node that the client tried, for the history.
     pub sent_to: Cell<Option<String>>,
@@ -300,7 +300,7 @@ pub struct Access {
     /// The database number, on Valkey and Redis.
     pub database: u32,
     /// The highest replica count that any client has seen, or 0. Consistency levels use this count,
-    /// so that a quorum does not shrink when a replica dies.
+    /// so that a quorum does not shrink when a replica dies. On etcd it is the number of voters.
     pub replicas: AtomicUsize,
     /// A notice about where requests are redirected, while the URL points to a replica.
     pub redirect_notice: Mutex<Option<String>>,

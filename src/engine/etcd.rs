@@ -1,7 +1,8 @@
 //! etcd, through its JSON gateway.
 //!
-//! Every member holds every key, and every write goes through Raft to a majority. A read at level
-//! one is *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
+//! Every member holds every key, and every write goes through Raft to a majority of the voters,
+//! among which a *learner* does not count. A read at level one is *serializable*: the node answers
+//! from its own copy. A read at quorum is *linearizable*.
 //!
 //! A TTL is a lease, with a resolution of one second. Only the keys of one batch share leases.
 //!
@@ -11,6 +12,7 @@
 
 mod batch;
 mod call;
+mod failure;
 mod gateway;
 mod reply;
 mod room;
@@ -18,6 +20,7 @@ mod room;
 use std::io;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Step};
 use self::gateway::Gateway;
@@ -205,7 +208,7 @@ impl EtcdClient {
         })?;
         let replicas: Vec<String> =
             access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
-        let needed = Level::Quorum.need(replicas.len());
+        let needed = Level::Quorum.need(access.replicas.load(Ordering::Relaxed).max(1));
         Ok((reply, Answer { needed, acks: vec![name], replicas, ..Answer::default() }))
     }
 
@@ -236,6 +239,20 @@ impl EtcdClient {
         let access = Arc::clone(&self.gateway.access);
         let reply = self.preferred.send(&access, None, |node| self.gateway.post(node, call))?;
         Ok(reply.body)
+    }
+
+    /// Returns the members that `node` knows, and notes the number of voters. A learner lists none,
+    /// so another member is asked in its place.
+    fn list_members(&mut self, node: &Endpoint, is_learner: bool) -> Result<Vec<Member>, Error> {
+        let access = Arc::clone(&self.gateway.access);
+        let via = if is_learner && self.gateway.has_members() { None } else { Some(node) };
+        let list = self.preferred.send(&access, via, |node| {
+            self.gateway.post_if_allowed::<MemberList>(node, &Call::ListMembers {})
+        })?;
+        let members = list.map(|reply| reply.body.members).unwrap_or_default();
+        let voters = members.iter().filter(|member| !member.is_learner).count();
+        access.replicas.store(voters, Ordering::Relaxed);
+        Ok(members)
     }
 
     /// Executes a request, attaching any written value to `lease`.
@@ -361,7 +378,7 @@ impl Client for EtcdClient {
             match found[before..].last() {
                 // The next page starts at the smallest key after `last`.
                 Some(last) if page.more => from = [last, &[0][..]].concat(),
-                _ => return Ok(Scanned { found, skipped: Vec::new(), is_rebalancing: false }),
+                _ => return Ok(Scanned::complete(found)),
             }
         }
     }
@@ -374,11 +391,8 @@ impl Client for EtcdClient {
             // a wrong password.
             None => (self.gateway.post::<Ignored>(node, &Call::IDENTIFY)?.header, None),
         };
-        let list = self.gateway.post_if_allowed::<MemberList>(node, &Call::ListMembers {})?;
-        let listed = match list {
-            Some(reply) => reply.body.members,
-            None => Vec::new(),
-        };
+        let is_learner = status.as_ref().is_some_and(|status| status.is_learner);
+        let listed = self.list_members(node, is_learner)?;
         // A range from `\0` to `\0` covers all keys.
         let all = Bytes(&[0]);
         let range = Range {
@@ -396,6 +410,7 @@ impl Client for EtcdClient {
         let leader = leader.and_then(|member| member.name.clone());
         let role = match leader_id {
             Some(id) if id == header.member_id => Some(Role::Leader),
+            Some(_) if is_learner => Some(Role::Learner),
             Some(_) => Some(Role::Follower),
             None => None,
         };

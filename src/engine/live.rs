@@ -25,6 +25,7 @@
 
 mod admin;
 mod backend;
+pub(crate) mod connecting;
 mod discovery;
 mod flags;
 mod http;
@@ -49,8 +50,7 @@ pub(crate) use self::discovery::{FOUNDER, UndecidedPeers};
 pub(crate) use self::flags::{ClientFlags, DEFAULT_PEERS, parse_peer};
 use self::http::{HttpClient, NoResponse};
 pub(crate) use self::http::{
-    MAX_BATCH, NodeRequest, NodeResponse, never_connected, peer_agent, peer_config, sender_agent,
-    sender_name,
+    MAX_BATCH, NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name,
 };
 pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::StatusPage;

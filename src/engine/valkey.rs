@@ -2,13 +2,15 @@
 //!
 //! A key belongs to one of 16,384 hash slots, and a slot to one primary. The primary acknowledges a
 //! write at once, and replicates it asynchronously. A write at a level above one is followed by
-//! `WAIT`. There is no quorum read.
+//! a [wait](replication::wait). There is no quorum read.
 //!
 //! A *shard* is a primary with the nodes that replicate it, and `replicas` is the size of a shard.
 //! Each node listens on its `own` ports, but advertises those of kvsim's proxies in front of it.
 
 mod client;
 mod connection;
+mod rejection;
+mod replication;
 mod room;
 mod server;
 mod slots;

@@ -48,6 +48,8 @@ pub struct Console {
 pub struct StatementOutcome {
     pub flow: Flow,
     pub error: Option<CommandError>,
+    /// True after an error, and after a response that reports a failure.
+    pub has_failed: bool,
 }
 
 impl Console {
@@ -110,7 +112,7 @@ impl Console {
 
         if !confirm(session, &mut input, driver) {
             self.output.notice("Nothing was changed.");
-            return Ok(StatementOutcome { flow: Flow::Continue, error: None });
+            return Ok(StatementOutcome { flow: Flow::Continue, error: None, has_failed: false });
         }
 
         let name = input.name().map(str::to_owned);
@@ -127,7 +129,8 @@ impl Console {
         if let Some(stopwatch) = stopwatch {
             self.output.notice(&format!("Took {} (wall clock).", timespan(stopwatch.elapsed())));
         }
-        Ok(StatementOutcome { flow: Flow::after(&result), error: result.err() })
+        let has_failed = !result.as_ref().is_ok_and(Response::ok);
+        Ok(StatementOutcome { flow: Flow::after(&result), error: result.err(), has_failed })
     }
 
     /// Prints an error that arose outside the session. An output error ends the REPL instead.

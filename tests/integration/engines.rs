@@ -17,6 +17,7 @@ mod hints;
 mod load;
 mod requests;
 mod room;
+mod specifications;
 mod timeline;
 mod verdicts;
 

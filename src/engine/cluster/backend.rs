@@ -51,12 +51,15 @@ impl Backend for EngineCluster {
         self.send_batch(requests).unwrap_or_else(|error| vec![Err(error)])
     }
 
-    /// Skips the temporary keys under the session's prefix, and keys that are invalid in kvsim.
+    /// Skips the temporary keys under the session's prefix. Omits keys that are invalid in kvsim.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut scanned = self.client.scan("")?;
         let is_scratch =
             |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
-        scanned.found.retain(|key| !is_scratch(key) && Key::new(key).is_ok());
+        scanned.found.retain(|key| !is_scratch(key));
+        for _ in scanned.found.extract_if(.., |key| Key::new(key).is_err()) {
+            *scanned.omitted.entry("empty or long name".to_owned()).or_default() += 1;
+        }
         Ok(scanned)
     }
 

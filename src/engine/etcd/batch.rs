@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::types::Level;
-use kvsim_sim::api::Error;
+use kvsim_sim::api::{Error, ErrorCode};
 
 use super::call::{Bytes, Call, Compare, Id, Range, Step};
 use super::reply::{Ignored, KeyResult, Lease};
@@ -25,6 +25,7 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
         Ok(()) => read(client, requests).map(Outcome::Answered),
         Err(error) => Err(error),
     };
+    let is_too_large = matches!(&result, Err(error) if error.code() == ErrorCode::TooLarge);
     match result {
         Ok(Outcome::Answered(answers)) => answers
             .into_iter()
@@ -44,9 +45,23 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
                     break;
                 }
             }
+            if is_too_large && requests.len() > 1 {
+                return call_in_halves(client, requests);
+            }
             requests.iter().map(|_| None).collect()
         }
     }
+}
+
+/// Sends the second half only if the first has succeeded, because `load` must stop at a failure.
+fn call_in_halves(client: &mut EtcdClient, requests: &[Request]) -> BatchResults {
+    let (first, second) = requests.split_at(requests.len() / 2);
+    let mut results = call(client, first);
+    if results.iter().all(|result| matches!(result, Some(Ok(_)))) {
+        results.extend(call(client, second));
+    }
+    results.resize_with(requests.len(), || None);
+    results
 }
 
 /// The outcome of a transaction that etcd has run.

@@ -10,17 +10,16 @@ use kvsim_sim::api::{Error, ErrorCode};
 use ureq::Agent;
 
 use super::call::Call;
-use super::reply::{Body, Failure, Ignored, Login, Reply};
-use crate::engine::adapter::{
-    Access, Endpoint, PreferredNode, denied, full, no_response, refused, unconfirmed, unproven,
-};
-use crate::engine::live::peer_config;
+use super::failure::{Cause, Failure};
+use super::reply::{Body, Ignored, Login, Reply};
+use crate::engine::adapter::{Access, Endpoint, PreferredNode, no_response, unproven};
+use crate::engine::live::{connecting, peer_config};
 
 pub struct Gateway {
     pub access: Arc<Access>,
     agent: Agent,
-    /// The auth token, once logged in.
-    token: Option<String>,
+    /// Set by a login: the auth token, or `None` if the cluster has no authentication.
+    token: Option<Option<String>>,
 }
 
 impl Gateway {
@@ -32,7 +31,7 @@ impl Gateway {
         } else {
             config
         };
-        Gateway { agent: config.build().into(), access, token: None }
+        Gateway { agent: connecting::agent(config), access, token: None }
     }
 
     /// Returns the URL scheme.
@@ -47,23 +46,48 @@ impl Gateway {
         if !node.is_named {
             self.check_ids(node)?;
         }
-        let Some(password) = &self.access.password else { return self.send(node, call, None) };
+        if self.access.password.is_none() {
+            return self.send(node, call, None);
+        }
         if let Some(token) = &self.token {
-            match self.send(node, call, Some(token)) {
-                // The token may have expired. A rejected request is safe to resend.
-                Err(error) if error.code() == ErrorCode::AccessDenied => self.token = None,
-                result => return result,
+            match self.exchange(node, call, token.as_deref())? {
+                // A rejected request is safe to resend.
+                Err(Failure { cause: Cause::StaleToken | Cause::Denied, .. }) => {}
+                result => return result.map_err(|failure| failure.into_error(node, call)),
             }
         }
 
-        let login = Call::LogIn { name: self.access.user.as_deref().unwrap_or("root"), password };
-        // Only a named member may see the password. If `node` is not one, `PreferredNode` tries the
-        // named members, starting with the first.
-        let via = if node.is_named { Some(node) } else { None };
-        let reply: Reply<Login> = PreferredNode { index: 0 }
-            .send(&self.access, via, |node| self.send(node, &login, None))?;
-        self.token = Some(reply.body.token);
-        self.send(node, call, self.token.as_deref())
+        self.token = None;
+        let token = self.log_in(node)?;
+        let result = self.send(node, call, token.as_deref());
+        self.token = Some(token);
+        result
+    }
+
+    /// Returns a new token for a request to `node`, or `None` if the cluster needs none.
+    fn log_in(&self, node: &Endpoint) -> Result<Option<String>, Error> {
+        let name = self.access.user.as_deref().unwrap_or("root");
+        let password = self.access.password.as_deref().unwrap_or_default();
+        let call = Call::LogIn { name, password };
+        let try_at = |node: &Endpoint| match self.exchange::<Login>(node, &call, None)? {
+            Ok(reply) => Ok(Some(reply.body.token)),
+            Err(Failure { cause: Cause::NoAuthentication, .. }) => Ok(None),
+            Err(failure) => Err(failure.into_error(node, &call)),
+        };
+
+        // Only a named member may see the password. If `node` is none, or takes no logins because it
+        // is a learner, `PreferredNode` tries the named members, starting with the first.
+        match node.is_named.then(|| try_at(node)) {
+            Some(Err(error)) if error.code() == ErrorCode::NoAnswer && self.has_members() => {}
+            Some(result) => return result,
+            None => {}
+        }
+        PreferredNode { index: 0 }.send(&self.access, None, try_at)
+    }
+
+    /// Returns false while the session connects, and has only the addresses of its URL.
+    pub fn has_members(&self) -> bool {
+        !self.access.endpoints().is_empty()
     }
 
     /// Posts a read-only request. Returns `None` if the configured user lacks permission.
@@ -101,7 +125,11 @@ impl Gateway {
 
     /// Fails unless the server at the address of `node` reports the ids that `node` has.
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
-        match self.send::<Ignored>(node, &Call::IDENTIFY, None) {
+        let reply = match self.exchange::<Ignored>(node, &Call::IDENTIFY, None)? {
+            Err(Failure { cause: Cause::Learner, .. }) => self.send(node, &Call::Status {}, None),
+            result => result.map_err(|failure| failure.into_error(node, &Call::IDENTIFY)),
+        };
+        match reply {
             Ok(Reply { header, .. }) if node.id == Some(header.qualified_id(header.member_id)) => {
                 Ok(())
             }
@@ -117,6 +145,16 @@ impl Gateway {
         call: &Call,
         token: Option<&str>,
     ) -> Result<Reply<T>, Error> {
+        self.exchange(node, call, token)?.map_err(|failure| failure.into_error(node, call))
+    }
+
+    /// Returns the member's response. Fails if there is none.
+    fn exchange<T: Body>(
+        &self,
+        node: &Endpoint,
+        call: &Call,
+        token: Option<&str>,
+    ) -> Result<Result<Reply<T>, Failure>, Error> {
         let (path, is_write) = (call.path(), call.is_write());
         let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
         if let Some(token) = token {
@@ -130,57 +168,11 @@ impl Gateway {
         if head.status.is_success()
             && let Some(reply) = Reply::parse(&bytes, call)
         {
-            return Ok(reply);
+            return Ok(Ok(reply));
         }
-        Err(error_of(node, call, &bytes))
+        Ok(Err(Failure::parse(call, head.status, &bytes)))
     }
 }
 
-/// Returns the error for a `reply` that reports a failure or is invalid.
-fn error_of(node: &Endpoint, call: &Call, reply: &[u8]) -> Error {
-    // An invalid reply has no code, so its outcome counts as unknown.
-    let failure: Failure = serde_json::from_slice(reply).unwrap_or_default();
-    let why = failure.message.as_deref().unwrap_or("not a valid etcd response");
-
-    // Only the three gRPC codes below prove that the request had no effect. After any other error,
-    // even "database space exceeded", a write may have been stored.
-    match failure.code {
-        Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
-        Some(INVALID_ARGUMENT)
-            if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") =>
-        {
-            denied(node, why)
-        }
-        Some(INVALID_ARGUMENT) => refused(node, why),
-        _ if why.ends_with("database space exceeded") => full(node, why, call.is_write()),
-        _ => unconfirmed(node, why, call.is_write()),
-    }
-}
-
-const INVALID_ARGUMENT: u64 = 3;
-const PERMISSION_DENIED: u64 = 7;
-const UNAUTHENTICATED: u64 = 16;
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
-
-#[cfg(test)]
-mod tests {
-    use super::super::call::{Bytes, Delete, Range};
-    use super::super::reply::KeyResult;
-    use super::*;
-
-    #[test]
-    fn invalid_reply_leaves_only_writes_indeterminate() {
-        let node = Endpoint::named("a", "a:1");
-        let write = Call::Delete(Delete { key: Bytes(b"a") });
-        let read = Call::Range(Range::default());
-
-        for reply in [r#"{"header":{},"deleted":"x"}"#, r#"{"header":{"revision":1.5}}"#, "{}", "<"]
-        {
-            let reply = reply.as_bytes();
-            assert!(Reply::<KeyResult>::parse(reply, &write).is_none());
-            assert!(error_of(&node, &write, reply).is_indeterminate());
-            assert!(!error_of(&node, &read, reply).is_indeterminate());
-        }
-    }
-}

@@ -214,6 +214,8 @@ pub struct Status {
     /// The quota in bytes. It is 0 before etcd 3.6, and negative if the limit is off.
     #[serde(rename = "dbSizeQuota", deserialize_with = "number")]
     pub db_size_quota: i64,
+    #[serde(rename = "isLearner")]
+    pub is_learner: bool,
     /// The active alarms, among other problems.
     pub errors: Vec<String>,
 }
@@ -226,14 +228,6 @@ pub struct Login {
 }
 
 impl Body for Login {}
-
-/// The reply to a call that failed.
-#[derive(Default, Deserialize)]
-pub struct Failure {
-    /// The gRPC status code.
-    pub code: Option<u64>,
-    pub message: Option<String>,
-}
 
 /// Converts a revision to a version: 7 becomes `7.0.0`.
 pub fn version_of(revision: u64) -> Version {

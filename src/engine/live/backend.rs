@@ -36,7 +36,7 @@ impl LiveClient {
                 merged.keys.push(key);
             }
         }
-        Ok(Scanned { found: merged.visible(), skipped, is_rebalancing })
+        Ok(Scanned { skipped, is_rebalancing, ..Scanned::complete(merged.visible()) })
     }
 }
 

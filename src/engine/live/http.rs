@@ -9,7 +9,6 @@
 //! never interrupted, send on their own thread.
 
 use std::cell::RefCell;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
@@ -25,6 +24,7 @@ use ureq::http::{HeaderMap, Request};
 use ureq::typestate::AgentScope;
 
 use super::NodeAddr;
+use super::connecting::{self, TIMED_OUT, never_connected};
 use super::messages::{BadField, ErrorReply, decode};
 use crate::engine::live::Identity;
 
@@ -314,7 +314,7 @@ impl Workers {
         let config = peer_config(WORKER_STEP_TIMEOUT)
             .max_idle_connections(MAX_IDLE_CONNECTIONS)
             .max_idle_connections_per_host(MAX_BATCH);
-        Workers { agent: config.build().into(), threads: Vec::new() }
+        Workers { agent: connecting::agent(config), threads: Vec::new() }
     }
 
     /// Hands a job to the thread with this index, and starts that thread if need be.
@@ -348,31 +348,19 @@ fn send_once(
     }
 }
 
-/// Returns the reason if a request has failed before it had a connection. Such a request cannot
-/// take effect.
-pub(crate) fn never_connected(error: &ureq::Error) -> Option<String> {
-    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
-    match error {
-        Io(io) if io.kind() == ErrorKind::ConnectionRefused => Some("connection refused".into()),
-        Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => Some(TIMED_OUT.into()),
-        HostNotFound | ConnectionFailed | BadUri(_) => Some(error.to_string()),
-        _ => None,
-    }
-}
-
 /// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take
 /// `timeout`: connecting, and sending or receiving a head or a body.
 ///
 /// With one timeout for the whole request, ureq would start a thread each time to look up a numeric
 /// address.
 pub(crate) fn peer_agent(timeout: std::time::Duration) -> Agent {
-    peer_config(timeout).build().into()
+    connecting::agent(peer_config(timeout))
 }
 
 /// Like [`peer_agent`], for the node at `address`. Requests carry that address, so that a proxy can
 /// identify the sender.
 pub(crate) fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
-    peer_config(timeout).user_agent(sender_name(address)).build().into()
+    connecting::agent(peer_config(timeout).user_agent(sender_name(address)))
 }
 
 /// Returns the `User-Agent` of the node at `address`.
@@ -398,7 +386,6 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
     Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
 
-const TIMED_OUT: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 /// The maximum number of requests in a batch, and of worker threads that a client keeps. Each

@@ -4,7 +4,7 @@
 //! request takes these steps:
 //!
 //! 1. [`ValkeyClient::route`] looks up the key's shard in the cached [`SlotMap`].
-//! 2. [`attempt`] sends the command. If a write needs more nodes than the primary, `WAIT` follows.
+//! 2. [`attempt`] sends the command. If a write needs more nodes than the primary, a wait follows.
 //! 3. A node that does not have the key's slot replies with a redirection, and step 2 is repeated
 //!    at the right node. `MOVED` means that the slot has another primary. `ASK` means that the slot
 //!    is migrating, and its new node then serves the request only after `ASKING`.
@@ -13,6 +13,7 @@
 //! node that was asked, and its `replicas` is `None`.
 
 mod batch;
+mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +24,8 @@ use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use redis_protocol::redis_keyslot;
 
 use super::connection::{Connection, Reply, UNEXPECTED, field};
+use super::rejection::Rejection;
+use super::replication;
 use super::server::Server;
 use super::slots::SlotMap;
 use crate::engine::adapter::{
@@ -211,7 +214,8 @@ impl Client for ValkeyClient {
         batch::call(self, requests)
     }
 
-    /// Lists only string keys, because `get` cannot read other types.
+    /// Lists only string keys, because `get` cannot read other types. Without a prefix, it counts
+    /// those as omitted.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         self.map = None;
         // If a cluster's other nodes are hidden, only one node can be scanned. That suffices for
@@ -224,8 +228,8 @@ impl Client for ValkeyClient {
             }
         }
         let pattern = format!("{prefix}*");
-        // A scan may return a key twice.
         let mut found = BTreeSet::new();
+        let mut omitted = BTreeMap::new();
         let mut is_rebalancing = false;
         let access = Arc::clone(&self.access);
         for shard in self.map()?.shards.clone() {
@@ -233,13 +237,17 @@ impl Client for ValkeyClient {
             // that it is handing over a slot, so ask each one before and after its scan.
             self.with_connection(shard.primary(), |connection| {
                 let before = SlotMap::fetch(connection, &access)?.settled_epoch(&shard);
-                scan_node(connection, &pattern, &mut found)?;
+                let strings = scan::strings(connection, &pattern)?;
+                if lists_all_keys {
+                    scan::count_others(connection, &strings, &mut omitted)?;
+                }
+                found.extend(strings);
                 let after = SlotMap::fetch(connection, &access)?.settled_epoch(&shard);
                 is_rebalancing |= before.is_none() || after != before;
                 Ok(())
             })?;
         }
-        Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new(), is_rebalancing })
+        Ok(Scanned { is_rebalancing, omitted, ..Scanned::complete(found.into_iter().collect()) })
     }
 
     /// Asks for one small page, because a whole scan would visit every key of the store.
@@ -290,37 +298,6 @@ impl Client for ValkeyClient {
             }),
         })
     }
-}
-
-/// Adds a node's string keys that match `pattern` to `found`.
-fn scan_node(
-    connection: &mut Connection,
-    pattern: &str,
-    found: &mut BTreeSet<Vec<u8>>,
-) -> Result<(), Error> {
-    let mut cursor = "0".to_owned();
-    loop {
-        let page = connection
-            .ask(&["SCAN", &cursor, "MATCH", pattern, "COUNT", "1000", "TYPE", "string"])?;
-        let (next, keys) =
-            parse_page(&page).ok_or_else(|| refused(&connection.node, UNEXPECTED))?;
-        found.extend(keys);
-        if next == "0" {
-            return Ok(());
-        }
-        cursor = next;
-    }
-}
-
-/// Returns the next cursor and the keys in a reply to SCAN, or `None` if the reply is malformed.
-fn parse_page(page: &Reply) -> Option<(String, Vec<Vec<u8>>)> {
-    let Reply::Array(page) = page else { return None };
-    let [Reply::BulkString(next), Reply::Array(listed)] = &page[..] else { return None };
-    let mut keys = Vec::new();
-    for key in listed {
-        keys.push(bulk(key)?.to_vec());
-    }
-    Some((String::from_utf8_lossy(next).into_owned(), keys))
 }
 
 /// Returns the reply to a GET and the value's TTL. Uses a transaction, because an intervening write
@@ -414,6 +391,7 @@ fn attempt(
     needed: usize,
     is_asking: bool,
 ) -> Result<Attempt, Error> {
+    connection.set_cache_mode(request.cache)?;
     // With `via`, a get may go to a replica, which in a cluster serves it only after READONLY. A
     // standalone server replies to READONLY with an error, which is ignored.
     let may_read_replica = request.via.is_some() && !request.is_write();
@@ -434,13 +412,13 @@ fn attempt(
 
     // Turn each kind of failure into its error.
     match &reply {
-        Reply::Error(why) if why.starts_with("ERR value is not an integer") => {
-            return Err(Error::unchanged(request.key, Unchanged::NotANumber));
+        Reply::Error(why) => {
+            return match Rejection::parse(why) {
+                Rejection::NotANumber => Err(Error::unchanged(request.key, Unchanged::NotANumber)),
+                Rejection::Redirected => redirection(connection, access, request),
+                _ => Err(connection.refusal(why)),
+            };
         }
-        Reply::Error(why) if is_redirection(why) => {
-            return redirection(connection, access, request);
-        }
-        Reply::Error(why) => return Err(connection.refusal(why)),
         reply if !is_expected(request, reply) => {
             return Err(unconfirmed(&connection.node, UNEXPECTED, request.is_write()));
         }
@@ -454,7 +432,7 @@ fn attempt(
     }
 
     if request.is_write() && needed > 1 {
-        wait_for_replicas(connection, access, needed)?;
+        replication::wait(connection, access, needed, was_idle(request, &reply))?;
     }
 
     let acks = vec![connection.node.name.clone()];
@@ -549,29 +527,11 @@ const WRITE_IF: &str = "\
     if holds[ARGV[1]] then return redis.call(unpack(ARGV, 3)) end \
     return { old }";
 
-/// Waits until `needed` nodes have this connection's earlier writes. `WAIT` counts only replicas,
-/// so the primary is one more. A failure does not undo the writes.
-fn wait_for_replicas(
-    connection: &mut Connection,
-    access: &Access,
-    needed: usize,
-) -> Result<(), Error> {
-    // Stay below the socket timeout. Zero would wait forever.
-    let milliseconds = (access.timeout.as_micros() * 3 / 4).div_ceil(1_000).max(1);
-    let others = (needed - 1).to_string();
-    let why = match connection.send(&["WAIT", &others, &milliseconds.to_string()], true)? {
-        Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
-        Reply::Integer(replicas) => {
-            format!("only {} of the {needed} required nodes stored it", replicas + 1)
-        }
-        Reply::Error(why) => why,
-        _ => UNEXPECTED.to_owned(),
-    };
-    Err(unconfirmed(&connection.node, why, true))
-}
-
-fn is_redirection(error: &str) -> bool {
-    error.starts_with("MOVED ") || error.starts_with("ASK ")
+/// Returns true if the `reply` to a write says that it has changed nothing: a delete has found no
+/// key, or a `SET NX` has found one.
+fn was_idle(request: &Request, reply: &Reply) -> bool {
+    let is_increment = matches!(request.action.change(), Some(KeyChange::Increment(_)));
+    !is_increment && matches!(reply, Reply::Integer(0) | Reply::Null)
 }
 
 fn bulk(reply: &Reply) -> Option<&[u8]> {
@@ -607,15 +567,5 @@ mod tests {
         assert!(fits(&delete_if, Reply::Integer(1)));
         assert!(fits(&delete_if, Reply::Array(vec![Reply::Null])));
         assert!(!fits(&delete_if, Reply::Array(vec![Reply::Integer(1)])));
-    }
-
-    #[test]
-    fn scan_rejects_a_malformed_key() {
-        let page = |key| Reply::Array(vec![Reply::BulkString("0".into()), Reply::Array(vec![key])]);
-
-        let valid = parse_page(&page(Reply::BulkString("a".into())));
-
-        assert_eq!(valid, Some(("0".to_owned(), vec![b"a".to_vec()])));
-        assert_eq!(parse_page(&page(Reply::Integer(1))), None);
     }
 }

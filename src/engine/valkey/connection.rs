@@ -5,13 +5,16 @@
 //! to the build.
 
 use std::io::{self, ErrorKind, Read, Write};
+use std::mem;
 use std::net::{TcpStream, ToSocketAddrs};
 
 use redis_protocol::resp2::decode::decode;
 pub use redis_protocol::resp2::types::OwnedFrame as Reply;
 
+use kvsim_core::types::CacheMode;
 use kvsim_sim::api::{Error, ErrorCode};
 
+use super::rejection::Rejection;
 use crate::engine::adapter::{
     Access, Endpoint, Socket, denied, describe, error, full, refused, unconfirmed, unproven,
     unreachable,
@@ -22,6 +25,8 @@ use crate::engine::adapter::{
 pub struct Connection {
     pub node: Endpoint,
     stream: Box<dyn Socket>,
+    /// True after `CLIENT NO-TOUCH ON`.
+    is_peeking: bool,
 }
 
 impl Connection {
@@ -32,19 +37,19 @@ impl Connection {
     pub fn open(node: &Endpoint, access: &Access) -> Result<Connection, Error> {
         let stream = connect(&node.address, access)
             .map_err(|failure| unreachable(node, describe(&failure)))?;
-        let mut connection = Connection { node: node.clone(), stream };
+        let mut connection = Connection { node: node.clone(), stream, is_peeking: false };
 
         // Verify the id before sending the password, unless the server reveals it only after login.
         let is_verified = node.is_named || connection.verify_id()?;
         if let Some(password) = &access.password {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
-            // The error reply is not shown, because a server that lacks AUTH repeats its arguments,
-            // including the password.
-            if let Reply::Error(_) = connection.send(&login, NOT_A_WRITE)? {
-                return Err(if is_verified {
-                    denied(node, "it does not accept the user or the password")
-                } else {
-                    unproven(node)
+            if let Reply::Error(why) = connection.send(&login, NOT_A_WRITE)? {
+                return Err(match Rejection::parse(&why) {
+                    _ if !is_verified => unproven(node),
+                    Rejection::Other => connection.refusal(&why),
+                    // The reply is not shown, because a server that lacks AUTH repeats its
+                    // arguments, including the password.
+                    _ => denied(node, "it does not accept the user or the password"),
                 });
             }
         }
@@ -61,7 +66,7 @@ impl Connection {
     /// Switches to another database.
     fn select(&mut self, database: u32) -> Result<(), Error> {
         match self.send(&["SELECT", &database.to_string()], NOT_A_WRITE)? {
-            Reply::Error(why) if why.starts_with("ERR") => {
+            Reply::Error(why) if Rejection::parse(&why) == Rejection::Generic => {
                 let message = format!("{} has no database {database}: {why}", self.node.name);
                 let hint = "correct or omit the number at the end of the URL";
                 Err(error(ErrorCode::Usage, message, hint))
@@ -89,7 +94,7 @@ impl Connection {
             for line in nodes.lines() {
                 let words: Vec<&str> = line.split(' ').collect();
                 if let [id, _address, flags, ..] = words[..]
-                    && flags.contains("myself")
+                    && has_flag(flags, "myself")
                 {
                     return Ok(Some(id.to_owned()));
                 }
@@ -103,6 +108,16 @@ impl Connection {
             return Ok(None);
         }
         Ok(field(&info, "role").and_then(|role| replication_id(&info, role)))
+    }
+
+    /// Makes the next commands leave the eviction order of their keys alone, or update it again.
+    /// Servers before Redis 7.2 cannot do that, and a user may lack the permission.
+    pub fn set_cache_mode(&mut self, mode: CacheMode) -> Result<(), Error> {
+        let is_peeking = mode == CacheMode::Peek;
+        if mem::replace(&mut self.is_peeking, is_peeking) != is_peeking {
+            self.send(&["CLIENT", "NO-TOUCH", if is_peeking { "ON" } else { "OFF" }], NOT_A_WRITE)?;
+        }
+        Ok(())
     }
 
     /// Returns false if the server has closed the connection. Checking first avoids sending a write
@@ -131,8 +146,14 @@ impl Connection {
         is_write: bool,
         replies: &mut Vec<Reply>,
     ) -> Result<(), Error> {
-        self.exchange(commands, replies)
-            .map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
+        let result = self.exchange(commands, replies);
+        // This reply is to the connection itself, and no command has run.
+        if let [Reply::Error(why)] = &replies[..]
+            && Rejection::parse(why) == Rejection::TooManyClients
+        {
+            return Err(self.refusal(why));
+        }
+        result.map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
     }
 
     /// Sends a command that writes no key. An error reply becomes an error.
@@ -153,10 +174,10 @@ impl Connection {
     /// server lacks it.
     pub fn ask_if_allowed(&mut self, words: &[&str]) -> Result<Option<Reply>, Error> {
         match self.send(words, NOT_A_WRITE)? {
-            Reply::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => {
-                Ok(None)
-            }
-            Reply::Error(why) => Err(self.refusal(&why)),
+            Reply::Error(why) => match Rejection::parse(&why) {
+                Rejection::NotPermitted | Rejection::UnknownCommand => Ok(None),
+                _ => Err(self.refusal(&why)),
+            },
             reply => Ok(Some(reply)),
         }
     }
@@ -172,20 +193,27 @@ impl Connection {
 
     /// Returns the error for an error reply. The server has not run the command.
     pub fn refusal(&self, why: &str) -> Error {
-        if why.starts_with("NOAUTH") || why.starts_with("NOPERM") {
-            denied(&self.node, why)
-        } else if why.starts_with("READONLY") {
-            Error::External(
-                refused(&self.node, why).diagnostic().hint("send writes to its primary"),
-            )
-        } else if why.starts_with("WRONGTYPE") {
-            let hint = "the key holds a list, a hash or the like, so use the store's own client";
-            Error::External(refused(&self.node, why).diagnostic().hint(hint))
-        } else if why.starts_with("OOM") {
-            let is_indeterminate = false;
-            full(&self.node, why, is_indeterminate)
-        } else {
-            refused(&self.node, why)
+        let node = &self.node;
+        let with_hint = |error: Error, hint| Error::External(error.diagnostic().hint(hint));
+        let is_indeterminate = false;
+        match Rejection::parse(why) {
+            Rejection::NotLoggedIn | Rejection::NotPermitted => denied(node, why),
+            Rejection::ReadOnly => with_hint(refused(node, why), "send writes to its primary"),
+            Rejection::WrongType => with_hint(
+                refused(node, why),
+                "the key holds a list, a hash or the like, so use the store's own client",
+            ),
+            Rejection::OutOfMemory => full(node, why, is_indeterminate),
+            Rejection::TooManyClients => with_hint(
+                full(node, why, is_indeterminate),
+                "close other connections, or raise its `maxclients`",
+            ),
+            Rejection::Overflow => error(
+                ErrorCode::NotANumber,
+                "the sum would overflow a 64-bit integer; nothing was changed",
+                "add a smaller number, or `put` a new value",
+            ),
+            _ => refused(node, why),
         }
     }
 
@@ -240,6 +268,11 @@ fn into_text(reply: Reply) -> Option<String> {
 /// Returns the value of a line `name:value` in a reply to `INFO`.
 pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+/// Returns true if the `flags` of a line of `CLUSTER NODES`, such as `myself,master`, have `flag`.
+pub fn has_flag(flags: &str, flag: &str) -> bool {
+    flags.split(',').any(|it| it == flag)
 }
 
 /// Returns the id of the non-cluster server with `role` in the replication group that `info`

@@ -18,7 +18,8 @@ use kvsim_core::types::Key;
 use kvsim_sim::api::{Error, ErrorCode};
 use redis_protocol::redis_keyslot;
 
-use super::connection::{Connection, field, replication_id};
+use super::connection::{Connection, field, has_flag, replication_id};
+use super::replication::ReplicaLine;
 use super::server::Server;
 use crate::engine::adapter::{Access, Endpoint, error, locked, unproven};
 
@@ -107,13 +108,7 @@ impl SlotMap {
     /// Builds the map from the `INFO` of a primary that is not in cluster mode.
     fn from_primary(info: &str, primary: &Endpoint) -> SlotMap {
         let mut nodes = vec![Endpoint { id: replication_id(info, "master"), ..primary.clone() }];
-        for number in 0.. {
-            let Some((host, port)) = replica_address(info, number) else { break };
-            // A client that only fetches a backup has no port.
-            if port == "0" {
-                continue;
-            }
-
+        for ReplicaLine { host, port, .. } in ReplicaLine::all(info) {
             // All replicas have the same id, so two at one address cannot be told apart. Only the
             // first gets the id, and can be verified.
             let address = host_port(host, port);
@@ -276,13 +271,14 @@ impl<'a> NodeLine<'a> {
         else {
             return None;
         };
-        if flags.contains("handshake") {
+        let has = |flag| has_flag(flags, flag);
+        if has("handshake") {
             return None;
         }
 
         // The port of the cluster bus follows the `@`.
         let address = normalized(address.split('@').next()?, contact);
-        let endpoint = if flags.contains("myself") {
+        let endpoint = if has("myself") {
             Endpoint { id: Some((*id).to_owned()), ..contact.clone() }
         } else {
             peer_endpoint(id, address, contact, known)
@@ -291,7 +287,7 @@ impl<'a> NodeLine<'a> {
             id,
             endpoint,
             primary,
-            is_down: flags.contains("fail"),
+            is_down: has("fail") || has("fail?"),
             epoch: epoch.parse().ok()?,
             // A migrating slot is listed twice: among the ranges, and once more in brackets.
             slots: slots.iter().copied().filter_map(parse_range).collect(),
@@ -355,13 +351,6 @@ fn primary_endpoint(info: &str, replica: &Endpoint, access: &Access) -> Endpoint
     let host = field(info, "master_host").unwrap_or("");
     let port = field(info, "master_port").unwrap_or("");
     advertised(host_port(host, port), id, std::slice::from_ref(replica))
-}
-
-/// Returns the host and the port in a line such as `slave0:ip=10.0.0.2,port=6379,state=online`.
-fn replica_address(info: &str, number: usize) -> Option<(&str, &str)> {
-    let line = field(info, &format!("slave{number}"))?;
-    let (host, rest) = line.strip_prefix("ip=")?.split_once(",port=")?;
-    Some((host, rest.split(',').next()?))
 }
 
 /// Finds the entry of the replica at `address` in its primary's list. The primary may know it by
@@ -479,7 +468,10 @@ c localhost:7001@1 master - 0 0 3 connected 200-16383
     fn replaced_primary_counts_as_a_copy() {
         let text = "a :1@1 myself,master - 0 0 2 connected 0-16383\n\
                     b db:2@1 master,fail - 0 0 1 disconnected";
-        assert_eq!(SlotMap::parse(text, &Endpoint::named("a", "db:1"), &[]).replicas, Some(2));
+        let replicas =
+            |text: &str| SlotMap::parse(text, &Endpoint::named("a", "db:1"), &[]).replicas;
+        assert_eq!(replicas(text), Some(2));
+        assert_eq!(replicas(&text.replace("fail", "nofailover")), Some(1));
     }
 
     #[test]

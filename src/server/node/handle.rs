@@ -16,10 +16,11 @@ use super::empty_node::EmptyNode;
 use super::event_loop::{NodeInput, NodeLoop, QueuedDecision, QueuedRequest, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
+use crate::engine::live::connecting::never_connected;
 use crate::engine::live::messages::{
     Decision, MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
 };
-use crate::engine::live::{Identity, is_node_address, never_connected};
+use crate::engine::live::{Identity, is_node_address};
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Phase, Service};
 
@@ -303,7 +304,9 @@ mod tests {
             forwarding_error(RpcError::Transport(ureq::Error::Io(kind.into())), "leader")
         };
         assert!(error(ErrorKind::ConnectionReset).is_indeterminate());
-        assert!(!error(ErrorKind::ConnectionRefused).is_indeterminate());
+        let refused = ureq::Error::Io(ErrorKind::ConnectionRefused.into());
+        let refused = RpcError::Transport(crate::engine::live::connecting::marked(refused));
+        assert!(!forwarding_error(refused, "leader").is_indeterminate());
         let timeout =
             |step| forwarding_error(RpcError::Transport(ureq::Error::Timeout(step)), "leader");
         assert!(timeout(ureq::Timeout::RecvResponse).is_indeterminate());

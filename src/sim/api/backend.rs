@@ -4,6 +4,8 @@
 //! the backend lacks it. Virtual time, requests in flight, tracing and dry runs exist only in
 //! the simulator, so they are plain methods of its `Cluster`.
 
+use std::collections::BTreeMap;
+
 use kvsim_core::types::{Duration, Levels, MAX_VALUE_CAP};
 
 use super::Error;
@@ -30,11 +32,12 @@ pub trait Backend {
 
     /// Returns the number of keys that have a value.
     fn key_count(&mut self) -> Result<Scanned<KeyCount>, Error> {
-        let Scanned { found, skipped, is_rebalancing } = self.scan()?;
+        let Scanned { found, skipped, is_rebalancing, omitted } = self.scan()?;
         Ok(Scanned {
             found: KeyCount::new(found.iter().map(Vec::as_slice)),
             skipped,
             is_rebalancing,
+            omitted,
         })
     }
 
@@ -110,6 +113,15 @@ pub struct Scanned<T> {
     pub skipped: Vec<String>,
     /// True if keys were moving between nodes during the scan, so that any key may be missing.
     pub is_rebalancing: bool,
+    /// The keys of another store that kvsim cannot read, counted by their kind, such as `hash`.
+    pub omitted: BTreeMap<String, u64>,
+}
+
+impl<T> Scanned<T> {
+    /// Returns the result of a scan that has missed no key.
+    pub fn complete(found: T) -> Scanned<T> {
+        Scanned { found, skipped: Vec::new(), is_rebalancing: false, omitted: BTreeMap::new() }
+    }
 }
 
 /// A number of keys, with those of the background clients apart.

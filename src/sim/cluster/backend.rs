@@ -67,19 +67,13 @@ impl Backend for Cluster {
 
     /// Reads all nodes at one instant, so a ring change cannot hide a key.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        Ok(Scanned {
-            found: self.world.keys(None)?,
-            skipped: self.world.hosts.down_nodes(),
-            is_rebalancing: false,
-        })
+        let found = self.world.keys(None)?;
+        Ok(Scanned { skipped: self.world.hosts.down_nodes(), ..Scanned::complete(found) })
     }
 
     fn key_count(&mut self) -> Result<Scanned<KeyCount>, Error> {
-        Ok(Scanned {
-            found: KeyCount::new(self.world.scan_keys()?.keys.iter().map(Key::bytes)),
-            skipped: self.world.hosts.down_nodes(),
-            is_rebalancing: false,
-        })
+        let found = KeyCount::new(self.world.scan_keys()?.keys.iter().map(Key::bytes));
+        Ok(Scanned { skipped: self.world.hosts.down_nodes(), ..Scanned::complete(found) })
     }
 
     fn sync(&mut self) -> Result<(), Error> {

@@ -42,7 +42,7 @@ impl Backend for MapBackend {
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let found = self.0.keys().cloned().collect();
-        Ok(Scanned { found, skipped: Vec::new(), is_rebalancing: false })
+        Ok(Scanned::complete(found))
     }
 }
 

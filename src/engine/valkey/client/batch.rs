@@ -1,5 +1,5 @@
 //! Sends a batch of gets or of writes, as one pipeline per primary. If the consistency level needs
-//! replicas too, one `WAIT` after the writes confirms them all.
+//! replicas too, one wait after the writes confirms them all.
 //!
 //! Each request's result starts as `None`, which tells the caller to send that request on its own.
 //! So this module need not follow redirections or retry.
@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use kvsim_sim::api::Error;
 
-use super::{ValkeyClient, bulk, command, is_expected, is_redirection, ttl_of, wait_for_replicas};
+use super::{ValkeyClient, bulk, command, is_expected, ttl_of, was_idle};
 use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request, unconfirmed};
 use crate::engine::valkey::connection::{Connection, Reply, UNEXPECTED};
+use crate::engine::valkey::rejection::Rejection;
+use crate::engine::valkey::replication;
 
 /// The requests for one primary.
 struct Pipeline {
@@ -37,6 +39,7 @@ pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let is_write = requests.iter().any(Request::is_write);
     for pipeline in &pipelines {
         let outcome = client.with_connection(&pipeline.node, |connection| {
+            connection.set_cache_mode(requests[0].cache)?;
             if is_write {
                 write(connection, &access, pipeline, requests, &mut results)
             } else {
@@ -103,15 +106,17 @@ fn write(
     let needs_replicas = needed > 1;
     let mut outcome = connection.pipeline(&commands, true, &mut replies);
     if outcome.is_ok() && needs_replicas {
-        outcome = wait_for_replicas(connection, access, needed);
+        let mut answered = pipeline.indices.iter().zip(&replies);
+        let has_idle = answered.any(|(index, reply)| was_idle(&requests[*index], reply));
+        outcome = replication::wait(connection, access, needed, has_idle);
     }
 
     for (at, &index) in pipeline.indices.iter().enumerate() {
         requests[index].note_node(&connection.node);
         results[index] = match (replies.get(at), &outcome) {
-            (Some(Reply::Error(why)), _) if is_redirection(why) => None,
+            (Some(Reply::Error(why)), _) if Rejection::parse(why) == Rejection::Redirected => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
-            // The reply is missing, or WAIT did not confirm the write.
+            // The reply is missing, or the replicas did not confirm the write.
             (reply, Err(error)) if reply.is_none() || needs_replicas => Some(Err(error.clone())),
             (Some(reply), _) if !is_expected(&requests[index], reply) => {
                 Some(Err(unconfirmed(&connection.node, UNEXPECTED, true)))

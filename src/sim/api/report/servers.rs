@@ -41,6 +41,8 @@ named_enum! {
         Leader = "leader",
         /// It follows the leader.
         Follower = "follower",
+        /// It follows the leader, but does not vote.
+        Learner = "learner",
         /// It takes the writes of some keys.
         Primary = "primary",
         /// It replicates a primary.
