@@ -99,8 +99,8 @@ fn lock(
     if options.only_reads && is_missing_or_empty(path) {
         return Ok(None);
     }
-    let timeout = if options.is_shell_command() { LOCK_WAIT } else { Duration::ZERO };
-    let lock = await_lock(path, timeout).map_err(|error| match error {
+    let lock = if options.is_shell_command() { await_lock(path) } else { LockedDir::lock(path) };
+    let lock = lock.map_err(|error| match error {
         StorageError::InUse { directory, pid: Some(pid) }
             if let Some(holder) = LockHolder::of(path) =>
         {
@@ -112,28 +112,35 @@ fn lock(
         lock.name_holder(LockHolder::Page);
     } else if options.is_interactive() {
         lock.name_holder(LockHolder::Prompt);
+    } else if options.is_shell_command() {
+        lock.name_holder(LockHolder::Call);
     }
     Ok(Some(DataDir::new(path, lock)).filter(|data_dir| !(options.only_reads && data_dir.is_new())))
 }
 
-/// Waits for the lock on a data directory, until one process has held it for `timeout`.
+/// Waits for the lock on a data directory, for as long as it keeps changing hands.
 #[expect(clippy::disallowed_methods, reason = "only asking again can find out when a lock is free")]
-fn await_lock(path: &Path, timeout: Duration) -> Result<LockedDir, StorageError> {
+fn await_lock(path: &Path) -> Result<LockedDir, StorageError> {
     // Each holder writes LOCK. Windows lets nobody else read it, but shows its time.
     let last_taken = || path.join(LOCK).metadata().and_then(|file| file.modified()).ok();
     let mut taken = last_taken();
     let mut clock = MonotonicClock::start();
+    let mut pause = Duration::MILLISECOND;
     loop {
         let result = LockedDir::lock(path);
         if mem::replace(&mut taken, last_taken()) != taken {
             clock = MonotonicClock::start();
         }
-        match result {
-            Err(StorageError::InUse { .. }) if clock.elapsed() < timeout => {
-                std::thread::sleep(LOCK_POLL.into())
-            }
-            result => return result,
+        let timeout = || match LockHolder::of(path) {
+            Some(LockHolder::Call) => CALL_LOCK_WAIT,
+            _ => LOCK_WAIT,
+        };
+        if !matches!(result, Err(StorageError::InUse { .. })) || clock.elapsed() >= timeout() {
+            return result;
         }
+        // Many waiters that ask all the time would slow the holder down.
+        pause = pause.times(2).min(MAX_LOCK_POLL);
+        std::thread::sleep(pause.into());
     }
 }
 
@@ -267,9 +274,11 @@ fn suggestions(names: &[String]) -> String {
 }
 
 const MAX_NAMED_NODES: usize = 8;
-/// Commands from the shell may run side by side, and each holds the lock for a moment.
+/// How long a call waits for one holder that may never let go.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
-const LOCK_POLL: Duration = Duration::from_millis(10);
+/// How long it waits for another call, which may load a large file, or may have been suspended.
+const CALL_LOCK_WAIT: Duration = Duration::from_secs(60);
+const MAX_LOCK_POLL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

@@ -65,7 +65,7 @@ pub enum ReplError {
     NotSynced(String),
     /// E102: a read from the shell needs a cluster, and this directory has none.
     NoCluster(String),
-    /// E110: a session that waits for a person has the data directory.
+    /// E110: another session, of a known kind, has the data directory.
     InUse { directory: String, pid: u32, holder: LockHolder },
     /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
     Members(String),
@@ -120,6 +120,7 @@ impl ReplError {
                 let (session, hint) = match holder {
                     LockHolder::Prompt => ("a prompt", "type the command there, or `exit` it"),
                     LockHolder::Page => ("a page", "type the command there, or stop `kvsim ui`"),
+                    LockHolder::Call => ("another command", "try again when it has ended"),
                 };
                 let message = format!("{directory} is in use by {session} (process {pid})");
                 Diagnostic::new(ErrorCode::InUse, message).hint(hint)

@@ -271,6 +271,31 @@ fn call_waits_while_the_lock_changes_hands() {
 #[cfg(unix)]
 #[test]
 #[ignore = "slow"]
+#[expect(clippy::disallowed_methods, reason = "what happens meanwhile is what is tried")]
+fn call_waits_longer_for_another_call_than_for_a_page() {
+    use kvsim_core::storage::directory::LockHolder;
+
+    let directory = after(&["put a 1"]);
+    let hold = |holder| {
+        let lock = LockedDir::lock(&directory.path().join("kvsim-data")).expect("the lock");
+        lock.name_holder(holder);
+        lock
+    };
+    let page = hold(LockHolder::Page);
+    assert!(shell(directory.path(), &["get", "a"]).1.contains("is in use by a page (process "));
+    drop(page);
+
+    let call = hold(LockHolder::Call);
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(read(&directory, "get a").0, "1\n"));
+        std::thread::sleep(std::time::Duration::from_secs(7));
+        drop(call);
+    });
+}
+
+#[cfg(unix)]
+#[test]
+#[ignore = "slow"]
 fn cities_go_through_a_pipeline_among_readers() {
     use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -18,13 +18,15 @@ use crate::types::named_enum;
 use crate::types::sync::process::OwnerProcess;
 
 named_enum! {
-    /// A session that keeps its data directory locked until a person ends it.
+    /// The kind of session that has locked a data directory.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum LockHolder {
         /// The interactive prompt.
         Prompt = "prompt",
         /// `kvsim ui`.
         Page = "page",
+        /// A single command from the shell, which ends by itself.
+        Call = "call",
     }
 }
 
