@@ -449,8 +449,14 @@ fn only_sent_writes_are_indeterminate() {
 #[test]
 fn unjoined_peer_is_refused() {
     let (listener, _) = Fake::listen();
-    let page = ring(0, &[]);
-    let fake = Fake::serve(listener, Box::new(move |request, _| page_for(request, &page)));
+    // A node with a number would count as still joining, and the client would wait for it.
+    let mut status = status();
+    status["number"].take();
+    let answer = move |request: &str, _: &[u8]| {
+        let page = if request == "GET /status" { status.to_string() } else { ring(0, &[]) };
+        Some((200, String::new(), page))
+    };
+    let fake = Fake::serve(listener, Box::new(answer));
     let error = connect(&[&fake.address]).unwrap_err();
     assert!(error.code() == "KV-E145", "{error}");
     assert!(error.to_string().contains("no reachable node has joined a ring"), "{error}");
