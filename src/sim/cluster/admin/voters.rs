@@ -68,6 +68,15 @@ fn needs_appointment(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
         return true;
     }
 
+    // The last commit may have died with its leader. The nodes that run then still need a majority
+    // of the earlier voters.
+    let known = world.hosts.agents().map(|(_, agent)| agent.election().committed());
+    if let Some(newest) = known.max_by_key(|topology| topology.epoch())
+        && !world.missing_voters_among(&newest.record().voters).is_empty()
+    {
+        return true;
+    }
+
     // The running change can no longer abort, but every member of the ring that it leads to is
     // dead. Only an appointment can take the cluster back to the old ring.
     if world.topology.record().loses_next_ring(dead_nodes) {
