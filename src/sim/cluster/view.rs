@@ -7,7 +7,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::protocol::envelope::{Body, OperationId};
 use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::store::Store;
@@ -221,6 +221,14 @@ impl<'a> WorldView<'a> {
     /// Returns true while I/O that began on a slow disk is running, even if its host is gone.
     pub fn has_slow_commit(&self) -> bool {
         self.faults.slow_until > self.now
+    }
+
+    /// Returns true while a request is on its way. One that was sent during a fault may take long.
+    pub fn has_request_in_flight(&self) -> bool {
+        self.world.queue.iter().any(|event| match event {
+            SimEvent::Arrive { envelope, .. } => matches!(envelope.body, Body::Request(_)),
+            _ => false,
+        })
     }
 
     /// Returns true if a trap, a fault that strikes at a chosen event, has been triggered and has

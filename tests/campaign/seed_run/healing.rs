@@ -83,6 +83,13 @@ impl SeedRun<'_> {
         }
 
         self.finish_transactions()?;
+        if self.plan.config.repair_every.is_none() {
+            // A put that a slow network has delayed may reach one replica after the only repair.
+            let longest_delay = Duration::from_secs(600);
+            self.wait_until(longest_delay, |run| {
+                !run.cluster.world_view().has_request_in_flight()
+            })?;
+        }
         if let Some(only) = self.plan.only {
             self.rely_on(only)?;
         }

@@ -410,6 +410,46 @@ fn join_copies_from_a_majority_if_the_displaced_replica_is_down() {
     assert!(reads.iter().all(|read| read.value.is_some()));
 }
 
+/// The only voter of two nodes commits the end of a join, which brings more voters. It dies before
+/// another node has heard of that.
+#[test]
+fn forced_removal_names_a_commit_that_only_its_voter_knows() {
+    let mut cluster = cluster_of(2, small(1));
+    fill(&mut cluster, 5);
+    cluster.without_waiting(|cluster| cluster.add_node("node3", 1.0)).unwrap_err();
+    while cluster.world_view().topology.record().members.len() < 3 {
+        cluster.step();
+    }
+    for name in ["node1", "node2", "node3"] {
+        cluster.kill(name).unwrap();
+    }
+    cluster.advance(Duration::SECOND);
+    for name in ["node2", "node3"] {
+        let _ = cluster.restart(name);
+    }
+
+    // Waiting for the join cannot help, because no leader can be elected to end it.
+    let error = cluster.force_remove_node("node1").unwrap_err();
+    assert!(matches!(&error, Error::ChangeForgotten { gone } if gone == &["node1"]), "{error}");
+    cluster.restart("node1").unwrap();
+    cluster.advance(Duration::from_secs(10));
+    assert_filled(&mut cluster, 5);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn request_on_a_slow_network_outlasts_the_healing() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.slow("node3", 10_000.0).unwrap();
+    let via = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
+    cluster.put("a", "1", &via).unwrap();
+    cluster.heal(HealScope::All);
+    cluster.advance(Duration::SECOND);
+    assert!(cluster.world_view().has_request_in_flight());
+    cluster.advance(Duration::from_secs(50));
+    assert!(!cluster.world_view().has_request_in_flight());
+}
+
 #[test]
 fn second_crash_is_detected_as_fast_as_the_first() {
     let mut cluster = cluster_of(3, small(1));
