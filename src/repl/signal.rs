@@ -17,7 +17,7 @@ use super::SessionStatus;
 use super::lines::NextLines;
 use crate::session::CtrlC;
 
-/// Set for good by a Ctrl-C outside the prompt.
+/// Set by a Ctrl-C outside the prompt.
 static WAS_PRESSED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Returns a new flag, and installs the signal handler that sets it.
@@ -39,6 +39,12 @@ pub fn install(interrupt: &CtrlC, waker: Option<SyncSender<NextLines>>) {
 /// Like [`install`], for the prompt, where Ctrl-C stops only the running command.
 pub fn install_for_prompt(interrupt: &CtrlC) {
     set_handler(interrupt, None);
+}
+
+/// Takes a Ctrl-C as the ordinary end of a command, after which a script goes on.
+pub fn consume(interrupt: &CtrlC) {
+    interrupt.set(false);
+    WAS_PRESSED.store(false, Ordering::SeqCst);
 }
 
 /// Ends the process by SIGINT, if Ctrl-C has come before it was ready to exit with `status`.

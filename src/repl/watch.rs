@@ -135,7 +135,7 @@ impl Watch<'_> {
 
     /// Returns the response of `watch`.
     fn finish(self) -> Response {
-        self.interrupt.set(false);
+        super::signal::consume(&self.interrupt);
         if let Some(cluster) = self.session.backend().simulator() {
             cluster.session().take_activity();
         }
