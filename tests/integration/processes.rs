@@ -201,7 +201,7 @@ fn foreign_node_at_member_address_is_detected() {
 
     world.kill(nodes[2]);
     std::fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
-    world.restart(nodes[2]);
+    world.found(nodes[2], &[]);
     let note = format!(
         "cannot reach node {} at {}: a different node is listening at that address",
         nodes[2].port,
@@ -488,8 +488,7 @@ fn full_disk_restart_is_read_only() {
     let mut world = World::new();
     let node = Node::new();
     world.disks.insert(node.port, disk);
-    world.start(node, &[]);
-    world.await_ready(node);
+    world.found(node, &[]);
     assert_eq!(put(node, "apple", "red"), 200);
     world.disks[&node.port].fill();
     assert_eq!(put(node, "pear", &"green".repeat(10_000)), 507);

@@ -24,9 +24,11 @@ fn difference_repeats_the_flags() {
 
 #[test]
 fn every_value_parses_as_it_is_printed() {
-    let other = config(&format!("{OTHER} --write one"));
+    let other = config(&format!("{OTHER} --write one --phi 5 --hints off --repair 7s"));
     let usual = ClusterConfig { capacity: config("--capacity 1").capacity, ..defaults() };
     for setting in SETTINGS {
+        // Otherwise a setting that another one resets would not move.
+        assert_ne!(setting.value(&usual), setting.value(&other), "{}", setting.name);
         for (from, to) in [(&usual, &other), (&other, &usual)] {
             let mut changed = from.clone();
             let text = setting.value(to).to_string();

@@ -75,8 +75,8 @@ impl Gateway {
             Err(failure) => Err(failure.into_error(node, &call)),
         };
 
-        // Only a named member may see the password. If `node` is none, or takes no logins because it
-        // is a learner, `PreferredNode` tries the named members, starting with the first.
+        // Only a named member may see the password. If `node` is none, or takes no logins because
+        // it is a learner, `PreferredNode` tries the named members, starting with the first.
         match node.is_named.then(|| try_at(node)) {
             Some(Err(error)) if error.code() == ErrorCode::NoAnswer && self.has_members() => {}
             Some(result) => return result,

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::text;
-use crate::processes::world::{Node, put};
+use crate::processes::world::{Node, decide, put};
 
 #[test]
 fn closed_terminal_stops_a_node_gracefully() {
@@ -55,6 +55,7 @@ fn start_node(launcher: &str, folder: &Path) -> Child {
     let mut node = command.env_remove("RUST_LOG").spawn().unwrap();
     let mut lines = BufReader::new(node.stdout.as_mut().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().starts_with("listening on")));
+    assert_eq!(decide(address, &"found".into()), 204);
     assert_eq!(put(address, "apple", "red"), 200);
     node
 }

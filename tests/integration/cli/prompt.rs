@@ -744,7 +744,7 @@ fn ctrl_c_stops_kvsim_benchmark() {
     assert!(has_scratch(folder.path()));
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
-    assert_eq!(code, 1);
+    assert_eq!(code, -libc::SIGINT);
     assert!(rest.contains("Stopped after 0 of 4 workloads"), "{rest}");
     assert!(!has_scratch(folder.path()));
 }

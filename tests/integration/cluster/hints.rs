@@ -21,12 +21,14 @@ fn via(name: &str) -> RequestOptions {
 
 /// Three nodes, of which node2 is known to be dead, and five writes that it has missed.
 fn missed(config: ClusterConfig) -> Cluster {
+    let room = config.hints.capacity;
     let mut cluster = cluster_of(3, config);
     cluster.kill("node2").unwrap();
     cluster.advance(NOTICED);
     for key in 0..5 {
         let report = cluster.put(format!("key{key}"), "new", &via("node1")).unwrap();
-        assert_eq!((report.acks.len(), report.hinted), (2, vec!["node2".into()]));
+        let hinted = if key < room { vec!["node2".into()] } else { Vec::new() };
+        assert_eq!((report.acks.len(), report.hinted), (2, hinted));
     }
     cluster
 }

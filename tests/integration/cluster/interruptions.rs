@@ -87,6 +87,12 @@ fn interrupted_restart_eventually_serves() {
     cluster.kill("node3").unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     let flag = stopped(&mut cluster);
+    assert!(cluster.restart("node3").unwrap_err().is_interrupt());
+
+    // Ctrl-C comes once the process has started.
+    flag.store(false, Ordering::Relaxed);
+    cluster.session().begin_command(None);
+    cluster.session().interrupt_after(1);
     assert!(matches!(cluster.restart("node3"), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Duration::from_secs(10));

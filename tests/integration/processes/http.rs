@@ -89,8 +89,7 @@ fn value_expires_after_ttl() {
 #[test]
 fn max_value_limits_the_body() {
     let (mut world, node) = (World::new(), Node::new());
-    world.start(node, &["--max-value", "10"]);
-    world.await_ready(node);
+    world.found(node, &["--max-value", "10"]);
     let http = Http::to(node);
     let large = http.ask("PUT", "/kv/k", "12345678901");
     assert_eq!((large.status, &large.json()["code"]), (413, &json!("KV-E131")));
