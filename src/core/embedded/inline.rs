@@ -18,6 +18,7 @@
 //! Threads contend only on replica locks, and [share their fsyncs](group_commit). The topology and
 //! the node table are swapped atomically.
 
+mod agreed_get;
 mod change;
 mod commit_round;
 mod group_commit;
@@ -31,6 +32,7 @@ use crate::types::clock::time::ProcessClock;
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Guard};
 
+pub(crate) use agreed_get::NoAgreement;
 use commit_round::CommitRound;
 use group_commit::GroupCommit;
 pub(crate) use nodes::NodeTable;

@@ -7,10 +7,12 @@
 //! 2. [`StoreInner::run`] drives it to its outcome, on the calling thread.
 //! 3. [`StoreInner::stored`] turns the outcome of a put into a result. [`StoreInner::found`] and
 //!    [`StoreInner::visible`] do so for a get.
+//!
+//! A single get skips these steps if its replicas [agree](InlineDriver::get_agreed).
 
 use std::slice;
 
-use super::inline::{FinishedOp, InlineDriver, RunningOp};
+use super::inline::{FinishedOp, InlineDriver, NoAgreement, RunningOp};
 use super::locks::{LockStripes, RingGuard, RingLock};
 use super::reservations::Reservations;
 use super::settings::StoreSettings;
@@ -127,6 +129,19 @@ impl StoreInner {
     /// Returns the newest entry of a key, if it has a visible value.
     #[inline]
     pub fn get(&self, key: Key, cache: CacheMode) -> Result<Option<Entry>, Error> {
+        match self.driver.get_agreed(&key, self.settings.read_level, cache) {
+            Ok(entry) => Ok(entry.filter(|entry| self.is_visible(entry))),
+            Err(NoAgreement { cache }) => self.get_by_operation(key, cache),
+        }
+    }
+
+    /// Like [`StoreInner::get`], without the fast path.
+    #[inline(never)]
+    pub(super) fn get_by_operation(
+        &self,
+        key: Key,
+        cache: CacheMode,
+    ) -> Result<Option<Entry>, Error> {
         let mut get = self.driver.start_get(key, self.settings.read_level, cache);
         self.visible(self.run(&mut get))
     }
