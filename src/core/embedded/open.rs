@@ -31,10 +31,10 @@ use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::directory::{
-    self, ClockKind, ClosedWals, Directory, IncompleteWals, Manifest, Note, WalState, WalSummary,
+    self, ClockKind, ClosedWals, Directory, IncompleteWals, Manifest, Note, WalState,
 };
 use crate::storage::disk::MemoryDisk;
-use crate::storage::store::RecoveredState;
+use crate::storage::store::{RecoveredState, Store};
 use crate::storage::wal::{SyncPolicy, Wal, WalIdentity};
 use crate::types::clock::boot_id;
 use crate::types::prose::list;
@@ -143,8 +143,7 @@ impl StoreInner {
 
     /// Creates the replica of a server that is about to join. No directory may have its name.
     pub fn open_joiner(&self, member: &Member) -> Result<Replica, StorageError> {
-        let (replica, _) =
-            self.open_replica(member.id, &member.name, &mut TopologyCache::default())?;
+        let replica = self.open_replica(member.id, &member.name)?;
         self.begin_boot(&replica)?;
         Ok(replica)
     }
@@ -183,12 +182,16 @@ impl StoreInner {
         directory.note_closed(&wals.collect(), None);
     }
 
-    /// Opens a replica at the store's topology. During recovery the store's topology is still
-    /// empty, so the replica keeps the one in its WAL.
-    fn open_replica(&self, node: NodeId, name: &str, cache: &mut TopologyCache) -> OpenedReplica {
-        let disk = Arc::clone(&self.disk);
-        let uid = self.wal_identity(name).uid;
-        Replica::open(disk, node, name, uid, self.settings.store.clone(), self.topology(), cache)
+    /// Opens the WAL in the directory `name`, and replays it.
+    fn open_store(&self, name: &str) -> Result<(Store, RecoveredState), StorageError> {
+        Store::open(Arc::clone(&self.disk), self.wal_identity(name), self.settings.store.clone())
+    }
+
+    /// Opens a replica on a new WAL, at the store's topology.
+    fn open_replica(&self, node: NodeId, name: &str) -> Result<Replica, StorageError> {
+        let cache = &mut TopologyCache::default();
+        let (replica, _) = Replica::start(node, self.open_store(name)?, self.topology(), cache)?;
+        Ok(replica)
     }
 
     /// Updates the boot id in the replica's WAL, and marks the replica as recovering if the WAL had
@@ -293,8 +296,6 @@ impl StoreInner {
     }
 }
 
-type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
-
 /// The findings of recovery so far, with each server directory classified by its contents.
 #[derive(Default)]
 struct StoreRecovery {
@@ -363,25 +364,28 @@ impl StoreRecovery {
             return Ok(());
         }
 
-        // A replica cannot be opened without its node id, which only a topology can give.
-        let node = match self.known_id(name) {
-            Some(node) => Some(node),
-            None => self.read_id_from_wal(inner, name)?,
-        };
-        let Some(node) = node else {
+        let (store, recovered) = inner.open_store(name)?;
+        inner.notes.extend(recovered.wal.note(name));
+        let topology = recovered.topology.as_deref().and_then(|bytes| self.cache.decode(bytes));
+        if let Some(topology) = topology {
+            let sequence = recovered.wal.last_sequence;
+            let state = WalState::new(topology.epoch(), &topology.encode(), sequence);
+            self.shutdown_marker.check(name, state, recovered.recovering)?;
+            self.topologies.push(topology);
+        }
+
+        // A replica needs its node id, which only a topology can give.
+        let Some(node) = self.known_id(name) else {
+            if recovered.recovering {
+                self.emptied.push(name.to_owned());
+            }
             self.orphans.push(name.to_owned());
             return Ok(());
         };
 
-        let (replica, mut recovered) = inner.open_replica(node, name, &mut self.cache)?;
-        self.refuse_copy(
-            name,
-            &replica.topology(),
-            recovered.wal.last_sequence,
-            replica.is_recovering(),
-        )?;
+        let (replica, mut recovered) =
+            Replica::start(node, (store, recovered), inner.topology(), &mut self.cache)?;
         replica.check_mark(&self.marks, &mut recovered)?;
-        inner.notes.extend(recovered.wal.note(name));
         inner.notes.extend(recovered.rollback_note(name));
 
         // New versions must be above those in the WAL, even if the machine's clock was set back
@@ -391,49 +395,8 @@ impl StoreRecovery {
         inner.driver.clock().observe(logged_clock.max(highest_version));
 
         self.cleared_before = self.cleared_before.max(recovered.cleared_before);
-        self.topologies.push(replica.topology());
         self.opened.push((name.to_owned(), replica));
         Ok(())
-    }
-
-    /// Adds the topology in the WAL of `name` to those found. Returns the node id that it gives to
-    /// `name`.
-    fn read_id_from_wal(
-        &mut self,
-        inner: &mut StoreInner,
-        name: &str,
-    ) -> Result<Option<NodeId>, StorageError> {
-        let wal = WalSummary::read(
-            Arc::clone(&inner.disk),
-            inner.wal_identity(name),
-            inner.settings.store.wal.clone(),
-        )?;
-        inner.notes.extend(wal.recovery.note(name));
-
-        if let Some(topology) = wal.topology.and_then(|encoded| self.cache.decode(&encoded)) {
-            self.refuse_copy(name, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
-            self.topologies.push(topology);
-        }
-        let node = self.known_id(name);
-        if node.is_none() && wal.is_recovering {
-            self.emptied.push(name.to_owned());
-        }
-        Ok(node)
-    }
-
-    /// Fails if a WAL that ends with `topology` and `sequence` comes from a copy of the directory.
-    fn refuse_copy(
-        &self,
-        name: &str,
-        topology: &Topology,
-        sequence: u64,
-        is_recovering: bool,
-    ) -> Result<(), StorageError> {
-        self.shutdown_marker.check(
-            name,
-            WalState::new(topology.epoch(), &topology.encode(), sequence),
-            is_recovering,
-        )
     }
 
     /// Returns the highest node id that a topology found so far gives to exactly this name.
@@ -513,7 +476,7 @@ impl StoreRecovery {
         if let Some(directory) = &inner.directory {
             directory.vacate_if_removed(name)?;
         }
-        let (replica, _) = inner.open_replica(node, name, &mut self.cache)?;
+        let replica = inner.open_replica(node, name)?;
         replica.mark_recovering()?;
         self.opened.push((name.to_owned(), replica));
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::embedded::{self, KeyValueStore};
 use crate::ring::topology::{Stage, TopologyRecord};
-use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
+use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, ReadFault};
 use crate::types::rng::Rng;
 use crate::types::testing::wait_until;
 
@@ -862,4 +862,22 @@ fn joiner_with_failed_log_is_removed() {
     replica.store().stop("b", &std::io::Error::other("broken"));
     assert!(store.inner().admit(&topology, joiner, replica).is_err());
     assert_eq!(disk.list("").unwrap(), ["a/"]);
+}
+
+#[test]
+fn each_log_is_read_once() {
+    let reads_to_open = |servers: &[&str]| {
+        let memory = MemoryDisk::new();
+        let store = store_on(Arc::new(memory.clone()), SyncPolicy::Always);
+        servers.iter().for_each(|name| assert!(store.add_server(name).unwrap()));
+        drop(store);
+
+        let opens_with = |&good: &u64| {
+            let disk = FaultyDisk::new(Arc::new(memory.after_kill()));
+            disk.fail_reads_after(good, ReadFault::Error);
+            reopen(Arc::new(disk), SyncPolicy::Always).is_ok()
+        };
+        (0..100).find(opens_with).unwrap()
+    };
+    assert_eq!(2 * reads_to_open(&["a"]), reads_to_open(&["a", "b"]));
 }
