@@ -4,8 +4,8 @@
 //!
 //! - `GET`, `HEAD /kv/KEY?consistency=quorum&timeout=1s&cache=peek`: 200 with the bytes of the
 //!   value and its version as `ETag`; 304; 404; 412.
-//! - `PUT`, `POST /kv/KEY?ttl=5s&consistency=all&timeout=1s`: 200 `{"version":..}`: the body is
-//!   stored as it is.
+//! - `PUT /kv/KEY?ttl=5s&consistency=all&timeout=1s`: 200 `{"version":..}`: the body is stored as
+//!   it is.
 //! - `POST /kv/KEY?increment=N`: 200 `{"value":..,"version":..}`.
 //! - `DELETE /kv/KEY?consistency=one&timeout=1s`: 200 `{"existed":true,"version":..}`.
 //! - `GET /status`, `/ring`, `/members`: 200 with JSON.

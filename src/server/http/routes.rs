@@ -139,6 +139,11 @@ async fn write<S: Service>(
         let what = "an increment cannot be a PUT, which clients repeat if its response is lost";
         return Err(HttpError::bad_request(what, "send it as a POST"));
     }
+    // `curl -d increment=1` would otherwise replace the counter with that text.
+    if query.increment.is_none() && method == Method::POST {
+        let remedy = "add `?increment=N` to the URL, or store a value with PUT";
+        return Err(HttpError::bad_request("a POST to a key must be an increment", remedy));
+    }
     if headers.contains_key(CONTENT_RANGE) {
         let what = "a part of a value cannot be written";
         return Err(HttpError::bad_request(what, "send the whole value, without `Content-Range`"));

@@ -37,7 +37,8 @@ fn put_get_delete_round_trip() {
 
     let head = server.ask("HEAD", "/kv/apple", "");
     assert_eq!((head.status, head.field("content-length")), (200, "5"));
-    assert_eq!(server.ask("POST", "/kv/apple", "green").status, 200);
+    assert_eq!(server.ask("PUT", "/kv/apple", "green").status, 200);
+    assert_eq!(server.ask("POST", "/kv/apple", "increment=1").status, 400);
     assert_eq!(server.ask("GET", "/kv/apple", "").body, b"green");
 
     let deleted = server.ask("DELETE", "/kv/apple", "");
