@@ -33,17 +33,16 @@ impl EmptyNode {
 
     pub fn status_page(&self, phase: Phase) -> StatusPage {
         let (state, outage) = if phase == Phase::Undecided {
-            (NodeState::Up, None)
+            (NodeState::Undecided, self.refusal())
         } else {
-            let outage = Hints::NODE.diagnose(&NodeOutage::Joining.into());
-            (NodeState::Joining, Some(outage.without_code()))
+            (NodeState::Joining, NodeOutage::Joining.into())
         };
         StatusPage {
             node: self.name.clone(),
             number: None,
             address: Some(self.address.clone()),
             state,
-            outage,
+            outage: Some(Hints::NODE.diagnose(&outage).without_code()),
             cluster: None,
             epoch: Epoch(0),
             replicas: self.topology.record().replicas,
@@ -84,7 +83,8 @@ impl EmptyNode {
             format!("{alone}, adding the addresses of any other nodes after commas")
         };
         let hint = format!(
-            "if it was in one, it has started in the wrong directory; if it is new, run {form}"
+            "if it was in one, it has started in the wrong directory, so restart it with its old \
+             `--data-dir`; if it is new, run {form}"
         );
         let message = format!("node {} is not in a cluster yet", self.name);
         Error::External(Diagnostic::new(ErrorCode::Unavailable, message).hint(hint))

@@ -77,6 +77,7 @@ fn assert_serves_no_keys(world: &World, node: Node) {
     for path in ["/", "/updates", "/metrics", "/status"] {
         assert_eq!(ask("GET", path, "").0, 200, "{path}");
     }
+    assert_eq!(world.page(node, "status")["state"], "undecided");
     for page in ["ring", "members"] {
         assert_eq!(world.page(node, page)["members"], json!([]));
     }

@@ -41,6 +41,8 @@ named_enum! {
         NoAnswer = "no answer",
         /// The address that a real node advertises may lead to another server.
         Unproven = "unproven",
+        /// A real node is in no cluster, and waits to be told to found or join one.
+        Undecided = "undecided",
     }
 }
 
