@@ -80,7 +80,9 @@ impl Failure {
             // With this code, a client tries the next member.
             Cause::Learner => error(
                 ErrorCode::NoAnswer,
-                format!("{name} is a learner, which serves no writes and no linearizable reads"),
+                format!(
+                    "{name} is a learner, which serves only reads at `one`, and only if the URL names it"
+                ),
                 "use a member that votes",
             ),
             Cause::TooLarge => error(
@@ -91,7 +93,8 @@ impl Failure {
             Cause::NoGateway => error(
                 ErrorCode::Unsupported,
                 format!("{name} does not serve etcd's JSON gateway, which kvsim needs"),
-                "check that this is etcd's client port, and set its `enable-grpc-gateway` to true",
+                "for a kvsim node, use `kvsim://`; for etcd, check that this is its client port, \
+                 and set its `enable-grpc-gateway` to true",
             ),
             Cause::Invalid => refused(node, why),
             Cause::Full => full(node, why, call.is_write()),
