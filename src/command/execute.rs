@@ -453,13 +453,13 @@ fn simulate(
 ) -> Result<Response, CommandError> {
     let now = cluster.now();
     Ok(match command {
-        SimulatorCommand::Advance { duration } => advance(cluster, duration, progress)?,
-        SimulatorCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
+        SimulatorCommand::Advance { duration } => advance(cluster, "advance", duration, progress)?,
+        SimulatorCommand::WaitFailover => advance(cluster, "wait", SIMULATED_FAILOVER, progress)?,
         // The session goes back in time by replaying. So `time` lies in the past only if a replay
         // on a different ring took longer than the original run.
         SimulatorCommand::GoTo { time } => {
             let target = time.max(now);
-            advance(cluster, target.since(now), progress)?
+            advance(cluster, "goto", target.since(now), progress)?
         }
         SimulatorCommand::Step { count } => {
             let events = cluster.step_events(count);
@@ -688,9 +688,10 @@ fn explain(
     cluster.records().explain_request(id, key, started, reply)
 }
 
-/// Advances virtual time, and reports what the nodes did meanwhile.
+/// Advances virtual time for a `command`, and reports what the nodes did meanwhile.
 fn advance(
     cluster: &mut Cluster,
+    command: &'static str,
     duration: Duration,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -708,7 +709,7 @@ fn advance(
     // Time stops short only after an interrupt.
     if now < start + duration {
         let detail = format!(" at {}", clock(now));
-        return Err(CommandError::Stopped { command: "advance", detail });
+        return Err(CommandError::Stopped { command, detail });
     }
 
     let in_flight = cluster.inspect().requests_in_flight();

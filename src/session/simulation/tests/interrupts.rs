@@ -74,6 +74,10 @@ fn stop_and_replay(keys: u32, setup: &[&str], line: &str, chance: Option<u64>) -
     }
     let result = world.run(&line);
     assert!(chance.is_some() || result.is_ok(), "{line}: {result:?}");
+    if let Err(CommandError::Stopped { command, .. }) = &result {
+        let is_right = line.starts_with(command) || *command == "the command";
+        assert!(is_right, "{line} is called {command}");
+    }
     let checks = world.cluster().session().interrupt_checks() - before;
     // A press that has not come yet must not stop the next command.
     world.cluster().session().interrupt_after(0);
