@@ -14,7 +14,7 @@ use std::sync::Arc;
 use anstream::stream::{AsLockedWrite, RawStream};
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
-use indicatif::ProgressBar;
+use indicatif::{HumanDuration, ProgressBar};
 use kvsim_core::storage::disk::Disk;
 
 use self::synced::SyncedStream;
@@ -326,7 +326,7 @@ impl Printer {
         if !self.shows_progress {
             return;
         }
-        let (done, total, text) = match milestone {
+        let (done, total, mut text) = match milestone {
             Milestone::Loaded(records, _) if self.format == OutputFormat::Json => {
                 let object =
                     serde_json::json!({ "command": "load", "done": false, "lines": records });
@@ -353,9 +353,13 @@ impl Printer {
         self.spinner = None;
 
         let bar = self.progress.get_or_insert_with(|| progress_bar::new(total, "{wide_bar} {msg}"));
-        bar.set_message(text);
         bar.set_length(total);
         bar.set_position(done);
+        // Virtual time does not tell how long the wait is. An estimate needs a second of samples.
+        if matches!(milestone, Milestone::Advanced(..)) && bar.elapsed().as_secs() >= 1 {
+            text += &format!(", about {} left", HumanDuration(bar.eta()));
+        }
+        bar.set_message(text);
     }
 
     /// Shows a spinner with the `name` of a command, if that takes long and draws no bar.

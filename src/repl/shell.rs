@@ -10,8 +10,7 @@ use kvsim_core::types::ErrorCode;
 use super::driver::Driver;
 use super::standalone::status_after;
 use super::{Flow, OutputFormat, Printer, Repl, ReplError, SessionStatus, signal};
-use crate::command::numbers::duration_literal;
-use crate::command::render::text;
+use crate::command::render::{quick_advance, text};
 use crate::command::response::{KeyResult, PutResponse};
 use crate::command::{CommandError, CommandResult, Response, escape};
 
@@ -81,10 +80,13 @@ impl Driver for Shell {
         }
 
         if let Some(PutResponse { ttl: Some(ttl), .. }) = first_put(response) {
+            let outcome = match quick_advance(*ttl) {
+                Some(advance) => format!("run {advance} at the prompt to let the key expire"),
+                None => "the key will not expire by itself".to_owned(),
+            };
             output.note(&format!(
                 "virtual time stands still between calls, and a call takes only milliseconds of \
-                 it, so run `advance {}` at the prompt to let the key expire",
-                duration_literal(*ttl)
+                 it, so {outcome}"
             ));
         }
         Ok(())

@@ -32,10 +32,11 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             Some(Tip::new("client key", text))
         }
         Response::Put(PutResponse { ttl: Some(ttl), .. }) => {
-            let ttl = duration_literal(*ttl);
-            let text = format!(
-                "time stands still between commands, so run `advance {ttl}` to let the key expire"
-            );
+            let text = match quick_advance(*ttl) {
+                Some(advance) => format!("run {advance} to let the key expire"),
+                None => "try a short TTL and `advance` to see a key expire".to_owned(),
+            };
+            let text = format!("time stands still between commands, so {text}");
             Some(Tip::new("ttl", text))
         }
         Response::Put(PutResponse { report, .. }) => put_tip(report),
@@ -72,6 +73,13 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
         Response::Faulted(report) if report.is_on => fault_tip(&report.fault),
         _ => None,
     }
+}
+
+/// Returns the command that lets `duration` pass, unless that keeps the user waiting. Every
+/// heartbeat is simulated, so a month takes minutes.
+pub(crate) fn quick_advance(duration: Duration) -> Option<String> {
+    let is_quick = duration <= Duration::from_secs(3_600);
+    is_quick.then(|| format!("`advance {}`", duration_literal(duration)))
 }
 
 fn ring_change_tip(result: &AdminResult) -> Option<Tip> {

@@ -256,8 +256,11 @@ fn no_marks_or_suggestions_without_colour() {
 fn long_advance_shows_progress() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    terminal.send("advance 100h\r").expect("keys");
-    see(&mut terminal, " s of 360,000.000 s");
+    terminal.send("put a 1 --ttl 1000h\r").expect("keys");
+    see(&mut terminal, "try a short TTL");
+    see(&mut terminal, PROMPT);
+    terminal.send("advance 1000h\r").expect("keys");
+    see(&mut terminal, " s of 3,600,000.000 s, about ");
     // In the last column, the echo of Ctrl-C would wrap, and the bar would stay on the screen.
     let rest_of_bar = terminal.expect("\x1b[2K").expect("the next bar");
     assert!(rest_of_bar.before().ends_with(b"\r\r"), "{rest_of_bar:?}");
