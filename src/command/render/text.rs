@@ -123,7 +123,11 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         Response::PutMany(results) => {
             let (keys, took) = key_results(out, results, mput_key);
-            out.dim(&format!("Wrote {keys}. {}", acknowledged(took)));
+            let mut summary = format!("Wrote {keys}{}.", indeterminate_rest(results));
+            if results.iter().any(|key| key.result.is_ok()) {
+                summary.extend([" ", &acknowledged(took)]);
+            }
+            out.dim(&summary);
         }
         Response::GetMany(results) => {
             let (keys, took) = key_results(out, results, get_line);
@@ -353,7 +357,17 @@ fn deleted(out: &mut TextWriter, report: &WriteReport) {
 fn deleted_keys(out: &mut TextWriter, results: &[KeyResult<WriteReport>]) {
     key_results(out, results, deleted_key);
     let deleted = results.iter().flat_map(|key| &key.result).filter(|report| report.existed);
-    out.dim(&format!("Deleted {}.", counted(deleted.count() as u64, "key")));
+    let keys = counted(deleted.count() as u64, "key");
+    out.dim(&format!("Deleted {keys}{}.", indeterminate_rest(results)));
+}
+
+/// Returns what a count of successful writes must add if others may have taken effect too.
+fn indeterminate_rest<T>(results: &[KeyResult<T>]) -> String {
+    let errors = results.iter().filter_map(|key| key.result.as_ref().err());
+    match errors.filter(|error| error.is_indeterminate).count() {
+        0 => String::new(),
+        count => format!(", and maybe {} more", grouped(count as u64)),
+    }
 }
 
 /// Writes one of several keys of `del`, and returns how long its delete took.
