@@ -64,10 +64,8 @@ fn run_subcommand(
             let line = split::joined(&command.statement.words);
             let parsed =
                 parse(command.statement).map_err(|error| ReplError::Script(error.into()))?;
-            let mut options = options(LineSource::Shell(line));
-            options.only_reads = parsed.effect != Effect::Writes;
-            options.needs_cluster |= parsed.spec.name == "dump";
-            run_session(shared, &options)?
+            let only_reads = parsed.effect != Effect::Writes;
+            run_session(shared, &SessionOptions { only_reads, ..options(LineSource::Shell(line)) })?
         }
         CliCommand::Sweep { flags, .. } => {
             let sweep = flags.sweep(matches).map_err(|error| ReplError::Script(error.into()))?;

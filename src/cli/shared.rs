@@ -225,7 +225,7 @@ impl SharedFlags {
             bail: self.bail.value,
             input,
             only_reads: false,
-            needs_cluster: has_named_directory,
+            has_named_directory,
             save: self.save.value.clone(),
             trusts_scripts: self.trust.value,
         }

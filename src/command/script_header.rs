@@ -4,6 +4,7 @@
 //! It takes every [setting](super::settings), and nothing else: only the user can choose the data
 //! directory.
 
+use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 
@@ -12,24 +13,24 @@ use kvsim_core::types::prose::list;
 use super::settings::{self, Overrides, SETTINGS};
 use super::{FileAccess, decoding, directive, escape, latency};
 
-/// Reads the header of the script at `path`.
+/// Returns the first lines of the script at `path`, which are needed before its cluster opens.
 ///
-/// Returns no flags for a pipe, which can be read only once, and for an unreadable file, which
+/// Returns nothing for a pipe, which can be read only once, and for an unreadable file, which
 /// fails when it runs.
-pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<Overrides, String> {
-    if !path.is_file() {
-        return Ok(Overrides::default());
-    }
-    let Ok(file) = std::fs::File::open(path) else { return Ok(Overrides::default()) };
+pub(crate) fn beginning(path: &Path) -> String {
+    let file = path.is_file().then(|| File::open(path).ok()).flatten();
+    let reader = file.map(|file| decoding::decoded(BufReader::new(file.take(MAX_HEADER))));
+    let Some(Ok(reader)) = reader else { return String::new() };
 
-    // Search the comments at the start of the script.
-    let Ok(reader) = decoding::decoded(BufReader::new(file.take(MAX_HEADER))) else {
-        return Ok(Overrides::default());
-    };
+    let lines = decoding::script_lines(reader).map_while(Result::ok);
+    lines.map(|line| String::from_utf8_lossy(line.trim_ascii()).into_owned() + "\n").collect()
+}
+
+/// Reads the header of the script at `path`.
+pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<Overrides, String> {
     let mut flags = String::new();
-    for line in decoding::script_lines(reader).map_while(Result::ok) {
-        let line = String::from_utf8_lossy(line.trim_ascii());
-        if let Some(more) = directive::text_after("# with:", &line) {
+    for line in beginning(path).lines().map(str::trim_ascii) {
+        if let Some(more) = directive::text_after("# with:", line) {
             flags.extend([more, " "]);
         } else if !line.starts_with('#') && !line.is_empty() {
             break;

@@ -17,7 +17,7 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::spinner::Spinner;
 use super::{LineSource, Printer, Repl, ReplError, SessionOptions};
 use crate::command::numbers::{counted_keys, plural};
-use crate::command::{CommandError, escape};
+use crate::command::{CommandError, escape, script_header};
 use crate::session::Session;
 use crate::session::input::parse_line;
 use crate::session::simulation::{
@@ -41,11 +41,15 @@ pub fn simulated(
     let spinner = Spinner::start("opening");
     let early_input = if options.directory.is_some() { read_pipe(&options.input)? } else { None };
     let mut directory = options.directory.as_deref();
-    let data_dir = directory.map(|path| lock(path, options, has_page)).transpose()?.flatten();
+    // A backup of a mistyped directory must not look like one of an empty cluster.
+    let is_backup = directory.is_some() && begins_with_dump(&options.input);
+    let may_create = !options.only_reads && !is_backup;
+    let lock = |path| lock(path, options, has_page, may_create);
+    let data_dir = directory.map(lock).transpose()?.flatten();
     if let Some(data_dir) = &data_dir {
         output.sync_before_output(Arc::clone(&data_dir.disk));
     } else if let Some(path) = directory.take() {
-        if options.needs_cluster {
+        if is_backup || options.has_named_directory {
             return Err(ReplError::NoCluster(escape::path(path)));
         }
         output.note(&format!("there is no cluster in {}", escape::path(path)));
@@ -90,13 +94,24 @@ fn read_pipe(input: &LineSource) -> Result<Option<EarlyInput>, CommandError> {
     statements.find_map(|input| EarlyInput::read(input.command()?).transpose()).transpose()
 }
 
-/// Locks a data directory. Returns `None` if it has no cluster, and the session must create none.
+fn begins_with_dump(input: &LineSource) -> bool {
+    let text = match input {
+        LineSource::Shell(text) | LineSource::Text(text) => text,
+        LineSource::File(path) => &script_header::beginning(path),
+        LineSource::Standard | LineSource::Prompt | LineSource::Piped => return false,
+    };
+    let first = text.lines().flat_map(|line| parse_line(line.as_bytes())).next();
+    first.is_some_and(|input| input.find_among(&["dump"]).is_some())
+}
+
+/// Locks a data directory. Returns `None` if it has no cluster, and none may be created.
 fn lock(
     path: &Path,
     options: &SessionOptions,
     has_page: bool,
+    may_create: bool,
 ) -> Result<Option<DataDir>, ReplError> {
-    if options.only_reads && is_missing_or_empty(path) {
+    if !may_create && is_missing_or_empty(path) {
         return Ok(None);
     }
     let lock = if options.is_shell_command() { await_lock(path) } else { LockedDir::lock(path) };
@@ -115,7 +130,7 @@ fn lock(
     } else if options.is_shell_command() {
         lock.name_holder(LockHolder::Call);
     }
-    Ok(Some(DataDir::new(path, lock)).filter(|data_dir| !(options.only_reads && data_dir.is_new())))
+    Ok(Some(DataDir::new(path, lock)).filter(|data_dir| may_create || !data_dir.is_new()))
 }
 
 /// Waits for the lock on a data directory, for as long as it keeps changing hands.

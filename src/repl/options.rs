@@ -26,9 +26,9 @@ pub struct SessionOptions {
     pub input: LineSource,
     /// True for a command from the shell that changes no key. It creates no data directory.
     pub only_reads: bool,
-    /// True if such a command fails without a cluster, instead of finding no key: it is a `dump`,
-    /// or the user has named the directory.
-    pub needs_cluster: bool,
+    /// True if the user has named the directory. Such a command then fails without a cluster,
+    /// instead of finding no key.
+    pub has_named_directory: bool,
     /// `--save`: the file that the session is saved in at its end.
     pub save: Option<PathBuf>,
     /// `--trust`: scripts and lessons may use any file.

@@ -135,6 +135,35 @@ fn read_or_mistake_creates_nothing() {
 }
 
 #[test]
+fn backup_script_creates_no_cluster() {
+    let directory = after(&[]);
+    fs::write(directory.path().join("backup"), "# Nightly.\r\n\r\ndump a.tsv\r\n").expect("a file");
+    for script in [["-c", "dump a.tsv; clear --data --yes"], ["run", "backup"]] {
+        let arguments = [&script[..], &["--data-dir", "typo"]].concat();
+        let (_, errors, status) = shell(directory.path(), &arguments);
+        assert!(status == 1 && errors.contains("there is no cluster in typo"), "{errors}");
+    }
+    assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 1);
+}
+
+#[test]
+fn total_of_several_writes_admits_the_indeterminate() {
+    let directory = after(&[]);
+    let script = "partition node1|node2|node3; mput x 1 y 2";
+    let (output, _, _) = shell(directory.path(), &["-c", script]);
+    assert!(output.ends_with("Wrote 0 of 2 keys, and maybe 2 more.\n"), "{output}");
+}
+
+#[test]
+fn long_ttl_advises_no_advance() {
+    let directory = after(&[]);
+    for (ttl, is_advised) in [("1h", true), ("30d", false)] {
+        let (_, notes, _) = shell(directory.path(), &["put", "a", "1", "--ttl", ttl]);
+        assert_eq!(notes.contains("`advance"), is_advised, "{notes}");
+    }
+}
+
+#[test]
 fn ttl_says_that_time_stands_still() {
     let directory = after(&[]);
     for command in ["put", "mput"] {
