@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use kvsim_core::KeyValueStore;
-use redb::{ReadableDatabase, ReadableTable};
 
 use crate::data::{VALUE_BYTES, key, value};
-use crate::stores::{Fjall, Store};
+use crate::stores::{Fjall, LARGE_CACHE, Store};
 use crate::table::{Plan, median, rate};
 
 /// The number of writers, and the pairs in each of their calls.
@@ -72,18 +71,17 @@ fn write(store: &impl DurableStore, writer: u64, batch: u64, started: Instant) -
     }
 
     let last = next - 1;
-    ensure!(store.holds(&key(last), &value(last, 1))?, "a store has lost a write");
+    ensure!(store.has(&key(last), &value(last, 1))?, "a store has lost a write");
     Ok(next - first)
 }
 
-trait DurableStore: Sync + Sized {
-    fn create(directory: &Path) -> Result<Self>;
+trait DurableStore: Store {
+    fn create(directory: &Path) -> Result<Self> {
+        Self::open(directory, LARGE_CACHE)
+    }
 
     /// Writes the pairs with one commit, and returns when they are on disk.
     fn put_durably(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()>;
-
-    /// Returns true if the value of `key` is `expected`.
-    fn holds(&self, key: &[u8], expected: &[u8]) -> Result<bool>;
 }
 
 /// The default settings, on three servers: each put is synced in three logs.
@@ -99,18 +97,10 @@ impl DurableStore for KeyValueStore {
         }
         Ok(())
     }
-
-    fn holds(&self, key: &[u8], expected: &[u8]) -> Result<bool> {
-        self.has(key, expected)
-    }
 }
 
 /// With `fdatasync`, which is the cheaper of its two ways and the one that kvsim uses.
 impl DurableStore for Fjall {
-    fn create(directory: &Path) -> Result<Self> {
-        Self::open(directory)
-    }
-
     fn put_durably(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
         let mut batch = self.database.batch().durability(Some(fjall::PersistMode::SyncData));
         for (key, value) in pairs {
@@ -118,32 +108,10 @@ impl DurableStore for Fjall {
         }
         Ok(batch.commit()?)
     }
-
-    fn holds(&self, key: &[u8], expected: &[u8]) -> Result<bool> {
-        self.has(key, expected)
-    }
 }
 
-/// Its commits are durable by default.
 impl DurableStore for redb::Database {
-    fn create(directory: &Path) -> Result<Self> {
-        Ok(redb::Database::create(directory.join("data.redb"))?)
-    }
-
     fn put_durably(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-        let transaction = self.begin_write()?;
-        let mut table = transaction.open_table(TABLE)?;
-        for (key, value) in pairs {
-            table.insert(&key[..], &value[..])?;
-        }
-        drop(table);
-        Ok(transaction.commit()?)
-    }
-
-    fn holds(&self, key: &[u8], expected: &[u8]) -> Result<bool> {
-        let table = self.begin_read()?.open_table(TABLE)?;
-        Ok(table.get(key)?.is_some_and(|value| value.value() == expected))
+        self.put(pairs)
     }
 }
-
-const TABLE: redb::TableDefinition<&[u8], &[u8]> = redb::TableDefinition::new("data");

@@ -25,8 +25,13 @@ use table::Plan;
 
 /// The name of each table, and its default number of keys. The clients of `durable` and `etcd` run
 /// for a fixed time instead.
-const TABLES: [(&str, u64); 5] =
-    [("prompt", 300_000), ("library", 500_000), ("durable", 0), ("parts", 1_000_000), ("etcd", 0)];
+const TABLES: [(&str, u64); 5] = [
+    ("prompt", 300_000),
+    ("library", 1_000_000),
+    ("durable", 0),
+    ("parts", 1_000_000),
+    ("etcd", 0),
+];
 /// With fewer keys the start of a program or of a thread would take most of the time.
 const MIN_KEYS: u64 = 10_000;
 

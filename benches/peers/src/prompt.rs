@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use kvsim_core::KeyValueStore;
 
 use crate::data::{VALUE_BYTES, text_pair};
-use crate::library::load_and_open;
+use crate::library::Work;
 use crate::table::{Plan, median, print_head, print_row};
 
 /// The seconds of one round.
@@ -66,7 +66,8 @@ fn measure(program: &Path, place: &Path, keys: u64) -> Result<Times> {
     fs::remove_dir_all(place.join("data"))?;
 
     let directory = tempfile::tempdir()?;
-    let (_, puts, replayed) = load_and_open::<KeyValueStore>(directory.path(), keys)?;
+    let work = Work { keys, threads: 2 };
+    let (_, puts, replayed) = work.load_and_open::<KeyValueStore>(directory.path())?;
     Ok(Times {
         load,
         open,

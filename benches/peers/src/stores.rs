@@ -5,22 +5,31 @@ use std::path::Path;
 
 use anyhow::Result;
 use kvsim_core::SyncPolicy;
+use redb::{ReadableDatabase, ReadableTable};
 
-/// The cache of fjall, and those of kvsim's servers together. It has room for two million values.
-const CACHE_BYTES: usize = 512 << 20;
+/// The bytes of a peer's cache, and of those of kvsim's servers together: room for two million
+/// values.
+pub const LARGE_CACHE: usize = 512 << 20;
+/// A cache that nearly every get misses. The files are still in the system's page cache.
+pub const SMALL_CACHE: usize = 8 << 20;
 
 /// A store in a directory.
 pub trait Store: Sync + Sized {
     const NAME: &str;
 
     /// Creates the store, or opens it again.
-    fn open(directory: &Path) -> Result<Self>;
+    fn open(directory: &Path, cache_bytes: usize) -> Result<Self>;
 
     /// Writes some pairs. They survive the end of the process, but need not be synced.
     fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()>;
 
+    /// Returns a function like [`Store::has`], for many calls on one thread.
+    fn reader(&self) -> Result<impl Fn(&[u8], &[u8]) -> Result<bool>>;
+
     /// Returns true if the value of `key` is `expected`.
-    fn has(&self, key: &[u8], expected: &[u8]) -> Result<bool>;
+    fn has(&self, key: &[u8], expected: &[u8]) -> Result<bool> {
+        self.reader()?(key, expected)
+    }
 }
 
 /// Three servers, so every key is in three logs. Reads and writes need a quorum. It runs under
@@ -28,19 +37,19 @@ pub trait Store: Sync + Sized {
 impl Store for kvsim_core::KeyValueStore {
     const NAME: &str = "kvsim";
 
-    fn open(directory: &Path) -> Result<Self> {
+    fn open(directory: &Path, cache_bytes: usize) -> Result<Self> {
         let names = ["node1", "node2", "node3"];
         let builder =
             Self::builder().directory(directory).servers(names).sync(SyncPolicy::Interval);
-        Ok(builder.cache_bytes(CACHE_BYTES / names.len()).build()?)
+        Ok(builder.cache_bytes(cache_bytes / names.len()).build()?)
     }
 
     fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
         Ok(pairs.iter().try_for_each(|(key, value)| self.set(key, value))?)
     }
 
-    fn has(&self, key: &[u8], expected: &[u8]) -> Result<bool> {
-        Ok(self.get(key)?.as_deref() == Some(expected))
+    fn reader(&self) -> Result<impl Fn(&[u8], &[u8]) -> Result<bool>> {
+        Ok(|key: &[u8], expected: &[u8]| Ok(self.get(key)?.as_deref() == Some(expected)))
     }
 }
 
@@ -53,8 +62,8 @@ pub struct Fjall {
 impl Store for Fjall {
     const NAME: &str = "fjall";
 
-    fn open(directory: &Path) -> Result<Self> {
-        let database = fjall::Database::builder(directory).cache_size(CACHE_BYTES as u64).open()?;
+    fn open(directory: &Path, cache_bytes: usize) -> Result<Self> {
+        let database = fjall::Database::builder(directory).cache_size(cache_bytes as u64).open()?;
         let keyspace = database.keyspace("data", fjall::KeyspaceCreateOptions::default)?;
         Ok(Fjall { keyspace, database })
     }
@@ -63,7 +72,36 @@ impl Store for Fjall {
         Ok(pairs.iter().try_for_each(|(key, value)| self.keyspace.insert(&key[..], &value[..]))?)
     }
 
-    fn has(&self, key: &[u8], expected: &[u8]) -> Result<bool> {
-        Ok(self.keyspace.get(key)?.as_deref() == Some(expected))
+    fn reader(&self) -> Result<impl Fn(&[u8], &[u8]) -> Result<bool>> {
+        Ok(|key: &[u8], expected: &[u8]| Ok(self.keyspace.get(key)?.as_deref() == Some(expected)))
     }
 }
+
+impl Store for redb::Database {
+    const NAME: &str = "redb";
+
+    fn open(directory: &Path, cache_bytes: usize) -> Result<Self> {
+        Ok(Self::builder().set_cache_size(cache_bytes).create(directory.join("data.redb"))?)
+    }
+
+    /// One commit, which is durable by default.
+    fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
+        let transaction = self.begin_write()?;
+        let mut table = transaction.open_table(TABLE)?;
+        for (key, value) in pairs {
+            table.insert(&key[..], &value[..])?;
+        }
+        drop(table);
+        Ok(transaction.commit()?)
+    }
+
+    /// All gets share one transaction. That is its fastest way, but sees no later write.
+    fn reader(&self) -> Result<impl Fn(&[u8], &[u8]) -> Result<bool>> {
+        let table = self.begin_read()?.open_table(TABLE)?;
+        Ok(move |key: &[u8], expected: &[u8]| {
+            Ok(table.get(key)?.is_some_and(|value| value.value() == expected))
+        })
+    }
+}
+
+const TABLE: redb::TableDefinition<&[u8], &[u8]> = redb::TableDefinition::new("data");
