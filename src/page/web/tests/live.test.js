@@ -183,9 +183,9 @@ async function freePort() {
 
 pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
   const { server, url } = await serve(t, "node", String(await freePort()), "--ephemeral");
-  // The page is open before the write makes the node found a cluster.
+  // The page is open before the node founds a cluster.
   await page.goto(url);
-  await fetch(new URL("/kv/apple", url), { method: "PUT", body: "red" });
+  await fetch(new URL("/init", url), { method: "POST", body: '"found"' });
   await page.locator(".node").first().waitFor();
   await page.fill("#key", "apple");
   await shows(page, ".caption", "apple belongs on");
