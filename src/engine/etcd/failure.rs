@@ -81,7 +81,8 @@ impl Failure {
             Cause::Learner => error(
                 ErrorCode::NoAnswer,
                 format!(
-                    "{name} is a learner, which serves only reads at `one`, and only if the URL names it"
+                    "{name} is a learner, which serves only reads at `one`, and only if the URL \
+                     names it"
                 ),
                 "use a member that votes",
             ),
