@@ -474,7 +474,8 @@ fn power_loss_during_join_loses_nothing() {
 #[test]
 #[ignore = "slow"]
 fn restore_survives_second_power_loss() {
-    for moment in 0.. {
+    // At moment 0, the restart would not begin.
+    for moment in 1.. {
         let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Never, ..small(1) });
         cluster.advance(Duration::SECOND);
         fill(&mut cluster, 60);
