@@ -12,7 +12,7 @@ use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Duration, Level, Levels};
 use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
-use kvsim_sim::cluster::{Cluster, ClusterConfig};
+use kvsim_sim::cluster::{Cluster, ClusterConfig, Purpose};
 
 use super::spinner::Spinner;
 use super::{LineSource, Printer, Repl, ReplError, SessionOptions};
@@ -130,7 +130,12 @@ fn lock(
     } else if options.is_shell_command() {
         lock.name_holder(LockHolder::Call);
     }
-    Ok(Some(DataDir::new(path, lock)).filter(|data_dir| may_create || !data_dir.is_new()))
+
+    let mut data_dir = DataDir::new(path, lock);
+    if options.is_shell_command() {
+        data_dir.purpose = if options.only_reads { Purpose::OneRead } else { Purpose::OneWrite };
+    }
+    Ok(Some(data_dir).filter(|data_dir| may_create || !data_dir.is_new()))
 }
 
 /// Waits for the lock on a data directory, for as long as it keeps changing hands.

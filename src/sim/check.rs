@@ -58,6 +58,8 @@ pub(crate) struct Checkers {
     reviving_puts: Vec<RevivingPut>,
     /// The acknowledged and indeterminate writes.
     pub acks: AckHistory,
+    /// True after [`Checkers::recover_keys_on_demand`].
+    recovers_on_demand: bool,
     /// The last topology whose ring was checked, and the result.
     checked_ring: Option<(Arc<Topology>, CheckReport)>,
     pub values: ValueChecker,

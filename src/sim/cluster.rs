@@ -80,7 +80,7 @@ pub use crate::api::workload::MAX_CLIENTS;
 pub use crate::api::{Capacity, ClusterConfig, ServiceTime};
 pub use crate::record::trace::EventKind;
 pub use crate::world::clients::MAX_IN_FLIGHT;
-pub use crate::world::config::{Backing, TestOptions};
+pub use crate::world::config::{Backing, Purpose, TestOptions};
 pub use crate::world::trap::{Trap, TrapEffect, TrapEvent};
 pub use admin::job::AdminJob;
 pub use builder::ClusterBuilder;
@@ -176,6 +176,7 @@ impl Cluster {
         interrupt: Arc<AtomicBool>,
     ) -> Result<(Cluster, OpenReport), Error> {
         config.validate()?;
+        let purpose = backing.purpose();
         let (dir, names) = ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
 
@@ -193,13 +194,15 @@ impl Cluster {
         if report.is_new {
             data_dir::create(&mut cluster)?;
         } else {
-            data_dir::recover(&mut cluster, &names, &mut report)?;
+            data_dir::recover(&mut cluster, &names, purpose, &mut report)?;
             let members = cluster.world_view().ring_members().to_vec();
             cluster.world.config.nodes = members.len();
             cluster.world.config.zones = ZoneLayout::from_members(&members);
             // Save how far each WAL is synced. The next start can then recognise an older copy of a
-            // WAL, even if this session is killed.
-            cluster.world.save_marks();
+            // WAL, even if this session is killed. After a mere read such a copy lacks no write.
+            if purpose != Purpose::OneRead {
+                cluster.world.save_marks();
+            }
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
         Ok((cluster, report))
@@ -370,7 +373,6 @@ impl Cluster {
     #[doc(hidden)]
     pub fn close(self) -> Result<(), Error> {
         let closed = self.world.seal_logs();
-        self.world.save_marks();
         self.world.note_closed();
         closed
     }

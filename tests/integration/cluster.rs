@@ -28,6 +28,7 @@ mod long_commands;
 mod long_load;
 mod node_failures;
 mod node_storage;
+mod one_command;
 mod power_loss;
 mod public_api;
 mod rare_faults;

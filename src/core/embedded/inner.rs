@@ -256,7 +256,6 @@ impl Drop for StoreInner {
         // The next open compares each WAL with its saved synced position, or *mark*. If this open
         // failed before it had compared them all, there are no servers, and the old marks stay.
         if may_sync && self.driver.nodes().iter().next().is_some() {
-            self.save_marks();
             self.note_closed();
         }
     }

@@ -34,16 +34,18 @@ use crate::storage::directory::{
     self, ClockKind, ClosedWals, Directory, IncompleteWals, Manifest, Note, WalState,
 };
 use crate::storage::disk::MemoryDisk;
-use crate::storage::store::{RecoveredState, Store};
+use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::storage::wal::{SyncPolicy, Wal, WalIdentity};
 use crate::types::clock::boot_id;
 use crate::types::prose::list;
-use crate::types::sync::Arc;
+use crate::types::sync::{Arc, map_in_parallel};
 use crate::types::{Epoch, NodeId, RunId, Time, Version};
 
 /// The segment size of an in-memory store. Small segments are compacted sooner, and so use less
 /// memory.
 const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;
+/// The most WALs that are replayed at once.
+const MAX_PARALLEL_REPLAYS: usize = 8;
 
 /// Returns an empty store whose files are in memory.
 pub fn in_memory(mut settings: StoreSettings) -> StoreInner {
@@ -158,7 +160,12 @@ impl StoreInner {
     /// Saves each WAL's mark, so that the next open can [detect](crate::protocol::witness) a
     /// rollback. Errors are ignored, because stale marks only detect fewer rollbacks.
     pub fn save_marks(&self) {
-        let Some(directory) = &self.directory else { return };
+        if let Some(directory) = &self.directory {
+            let _ = directory.update_note(Note::Marks, &self.marks().to_text());
+        }
+    }
+
+    fn marks(&self) -> Witness {
         let mut marks = Witness::default();
         for replica in self.driver.nodes().iter() {
             if let Some(mark) = replica.mark() {
@@ -166,12 +173,13 @@ impl StoreInner {
                 marks.observe(replica.id(), RunId(0), mark);
             }
         }
-        let _ = directory.update_note(Note::Marks, &marks.to_text());
+        marks
     }
 
-    /// Writes the shutdown marker. The store must write nothing afterwards.
+    /// Writes the marks and the shutdown marker. The store must write nothing afterwards.
     pub fn note_closed(&self) {
         let Some(directory) = &self.directory else { return };
+        directory.note_last_marks(&self.marks().to_text());
         let topology = self.topology();
         let nodes = self.driver.nodes();
         // A WAL that has failed has no known end, and is left out.
@@ -183,14 +191,50 @@ impl StoreInner {
     }
 
     /// Opens the WAL in the directory `name`, and replays it.
-    fn open_store(&self, name: &str) -> Result<(Store, RecoveredState), StorageError> {
-        Store::open(Arc::clone(&self.disk), self.wal_identity(name), self.settings.store.clone())
+    fn open_store(
+        &self,
+        name: &str,
+        options: StoreOptions,
+    ) -> Result<(Store, RecoveredState), StorageError> {
+        Store::open(Arc::clone(&self.disk), self.wal_identity(name), options)
+    }
+
+    /// Replays the WAL in the directory `name`, if it has one that is in use.
+    fn read_directory(&self, name: &str, closed: &ClosedWals) -> Result<Contents, StorageError> {
+        if Wal::is_removed(&*self.disk, name)? {
+            return Ok(Contents::Removed);
+        }
+        // Opening a directory without a WAL would create an empty one, and hide the data loss.
+        if !Wal::exists(&*self.disk, name)? {
+            return Ok(Contents::NoWal);
+        }
+        let opened = self.open_store(name, closed.options_for(name, &self.settings.store))?;
+        Ok(Contents::Wal(Box::new(opened)))
+    }
+
+    /// Reads the directories `names`, and returns their contents in the same order.
+    fn read_directories<'a>(
+        &self,
+        names: &'a [String],
+        closed: &ClosedWals,
+    ) -> Vec<(&'a String, Result<Contents, StorageError>)> {
+        // A disk in a test numbers its steps, so there the order must be fixed.
+        let threads = match &self.directory {
+            Some(directory) if directory.is_locked() => MAX_PARALLEL_REPLAYS,
+            _ => 1,
+        };
+        let read =
+            |(index, name): (usize, &'a String)| (index, (name, self.read_directory(name, closed)));
+        let mut contents = map_in_parallel(names.iter().enumerate().collect(), threads, read);
+        contents.sort_by_key(|(index, _)| *index);
+        contents.into_iter().map(|(_, contents)| contents).collect()
     }
 
     /// Opens a replica on a new WAL, at the store's topology.
     fn open_replica(&self, node: NodeId, name: &str) -> Result<Replica, StorageError> {
         let cache = &mut TopologyCache::default();
-        let (replica, _) = Replica::start(node, self.open_store(name)?, self.topology(), cache)?;
+        let opened = self.open_store(name, self.settings.store.clone())?;
+        let (replica, _) = Replica::start(node, opened, self.topology(), cache)?;
         Ok(replica)
     }
 
@@ -296,6 +340,14 @@ impl StoreInner {
     }
 }
 
+/// What a server's directory holds.
+enum Contents {
+    /// The remains of an interrupted removal.
+    Removed,
+    NoWal,
+    Wal(Box<(Store, RecoveredState)>),
+}
+
 /// The findings of recovery so far, with each server directory classified by its contents.
 #[derive(Default)]
 struct StoreRecovery {
@@ -330,8 +382,8 @@ impl StoreRecovery {
         // A corrupt or incomplete WAL is harmless if its server was removed. Only the newest
         // topology can tell, so such errors wait until all WALs are read.
         let mut incomplete = IncompleteWals::default();
-        for name in names {
-            if let Err(error) = self.open(inner, name) {
+        for (name, contents) in inner.read_directories(names, &self.shutdown_marker) {
+            if let Err(error) = contents.and_then(|contents| self.add(inner, name, contents)) {
                 incomplete.defer(name, error)?;
             }
         }
@@ -351,20 +403,24 @@ impl StoreRecovery {
         Ok(newest)
     }
 
-    /// Opens the WAL in the directory `name`, if it is a server's.
-    fn open(&mut self, inner: &mut StoreInner, name: &str) -> Result<(), StorageError> {
-        if Wal::is_removed(&*inner.disk, name)? {
-            self.removed.push(name.to_owned());
-            return Ok(());
-        }
-
-        // Opening a directory without a WAL would create an empty one, and hide the data loss.
-        if !Wal::exists(&*inner.disk, name)? {
-            self.orphans.push(name.to_owned());
-            return Ok(());
-        }
-
-        let (store, recovered) = inner.open_store(name)?;
+    /// Starts a replica on the `contents` of the directory `name`, if they are a server's.
+    fn add(
+        &mut self,
+        inner: &mut StoreInner,
+        name: &str,
+        contents: Contents,
+    ) -> Result<(), StorageError> {
+        let (store, recovered) = match contents {
+            Contents::Wal(opened) => *opened,
+            Contents::Removed => {
+                self.removed.push(name.to_owned());
+                return Ok(());
+            }
+            Contents::NoWal => {
+                self.orphans.push(name.to_owned());
+                return Ok(());
+            }
+        };
         inner.notes.extend(recovered.wal.note(name));
         let topology = recovered.topology.as_deref().and_then(|bytes| self.cache.decode(bytes));
         if let Some(topology) = topology {
@@ -428,7 +484,8 @@ impl StoreRecovery {
             }
             if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.name) {
                 self.orphans.remove(index);
-                self.open(inner, &joiner.name)?;
+                let contents = inner.read_directory(&joiner.name, &self.shutdown_marker)?;
+                self.add(inner, &joiner.name, contents)?;
             }
         }
         Ok(())

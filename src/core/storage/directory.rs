@@ -64,7 +64,7 @@ pub use self::locking::LockHolder;
 pub use self::wals::{
     IncompleteWals, WalSummary, expect_empty_cluster, missing_wal_note, wal_identity,
 };
-use super::disk::{Disk, RealDisk, if_found};
+use super::disk::{Disk, DiskFile, RealDisk, if_found};
 use super::record::{HEADER_BYTES, HeaderError, SegmentHeader};
 use super::wal::files::WalFiles;
 use super::{StorageError, lock};
@@ -272,7 +272,10 @@ impl Directory {
 
             // Fsync even if FORMAT exists, because its creator may have crashed right after the
             // rename. A power loss would then bring FORMAT.tmp back, and the next start would move
-            // the nodes aside.
+            // the nodes aside. If there is a shutdown marker, its removal brings that fsync.
+            if has_format && disk.contains(Note::Closed.name())? {
+                return Ok(());
+            }
             disk.sync_dir("")
         })?;
 
@@ -370,7 +373,7 @@ impl Directory {
 
     /// Like [`Directory::write_note`], with a checksum in the first line.
     pub fn write_checked_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
-        self.write_note(note, &format!("{}\n{text}", checksum_line(text)))
+        self.write_note(note, &with_checksum(text))
     }
 
     /// Reads a file written by [`Directory::write_checked_note`]. Returns `None` if it is missing
@@ -698,6 +701,10 @@ fn has_damaged_version(text: &str, found: u32) -> bool {
     })
 }
 
+fn with_checksum(text: &str) -> String {
+    format!("{}\n{text}", checksum_line(text))
+}
+
 fn checksum_line(text: &str) -> String {
     format!("check: {:016x}", xxh3_64(text.as_bytes()))
 }
@@ -711,18 +718,27 @@ fn read_text(disk: &dyn Disk, name: &str, limit: u64) -> Result<String, StorageE
 
 /// Writes and fsyncs `<name>.tmp`, replacing an old one.
 fn write_temporary(disk: &dyn Disk, name: &str, text: &str) -> io::Result<()> {
-    let temporary = format!("{name}{TEMPORARY}");
+    create_temporary(disk, name, text)?.sync()
+}
+
+/// Like [`write_temporary`], without the fsync.
+fn create_temporary(disk: &dyn Disk, name: &str, text: &str) -> io::Result<Arc<dyn DiskFile>> {
+    let temporary = temporary_name(name);
     if disk.contains(&temporary)? {
         disk.remove(&temporary)?;
     }
     let file = disk.create(&temporary)?;
     file.append(text.as_bytes())?;
-    file.sync()
+    Ok(file)
+}
+
+fn temporary_name(name: &str) -> String {
+    format!("{name}{TEMPORARY}")
 }
 
 /// Renames `<name>.tmp` to `name`, durably.
 fn rename_temporary(disk: &dyn Disk, name: &str) -> io::Result<()> {
-    disk.rename(&format!("{name}{TEMPORARY}"), name)?;
+    disk.rename(&temporary_name(name), name)?;
     disk.sync_dir("")
 }
 

@@ -495,6 +495,9 @@ pub struct WalOptions {
     pub recover_prefix: bool,
     /// Setting this flag aborts a long replay with [`StorageError::Interrupted`].
     pub interrupt: InterruptFlag,
+    /// The last sequence number at a clean shutdown, which has synced all files. A WAL that still
+    /// ends there opens without an fsync.
+    pub closed_at: Option<u64>,
 }
 
 impl Default for WalOptions {
@@ -504,6 +507,7 @@ impl Default for WalOptions {
             segment_bytes: 64 << 20,
             recover_prefix: false,
             interrupt: Default::default(),
+            closed_at: None,
         }
     }
 }

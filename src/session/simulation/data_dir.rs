@@ -15,7 +15,7 @@ use std::sync::Arc;
 use kvsim_core::storage::directory::{LockedDir, rewrite};
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::clock::boot_id;
-use kvsim_sim::cluster::Backing;
+use kvsim_sim::cluster::{Backing, Purpose};
 
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, check_interrupt};
 use crate::command::spool::SpoolReader;
@@ -28,6 +28,7 @@ use crate::session::tracked_disk::TrackedDisk;
 pub struct DataDir {
     pub disk: Arc<TrackedDisk>,
     pub path: PathBuf,
+    pub purpose: Purpose,
     locked: LockedDir,
     /// The id that the cluster gets if the snapshot is empty. Each replay reuses it.
     new_uid: u64,
@@ -41,7 +42,14 @@ impl DataDir {
         let disk = Arc::new(TrackedDisk::new(locked.disk));
         locked.disk = Arc::clone(&disk) as Arc<dyn Disk>;
         let new_uid = boot_id::random();
-        DataDir { disk, path: path.to_owned(), locked, new_uid, fatal_error: None }
+        DataDir {
+            disk,
+            path: path.to_owned(),
+            purpose: Purpose::Session,
+            locked,
+            new_uid,
+            fatal_error: None,
+        }
     }
 
     pub fn name(&self) -> String {
@@ -51,7 +59,13 @@ impl DataDir {
     /// Returns the storage for a cluster. `replicas` and `vnodes` are the command-line flags, if
     /// given. Opening the cluster fails unless they match the directory.
     pub fn backing(&self, replicas: Option<u8>, vnodes: Option<u16>) -> Backing {
-        Backing::Directory { locked: self.locked.clone(), replicas, vnodes, new_uid: self.new_uid }
+        Backing::Directory {
+            locked: self.locked.clone(),
+            replicas,
+            vnodes,
+            new_uid: self.new_uid,
+            purpose: self.purpose,
+        }
     }
 
     /// Returns true if the session has created the cluster.
@@ -101,6 +115,7 @@ impl DataDir {
             replicas: None,
             vnodes: None,
             new_uid,
+            purpose: self.purpose,
         };
         let built = self.rewrite(node_names, |_| build(backing))?;
         self.disk.snapshot().clear();

@@ -47,6 +47,30 @@ impl Checkers {
         Ok(())
     }
 
+    /// Replaces [`Checkers::recover_ack_history`] for a cluster that will only serve requests: a
+    /// key enters the history at its first request.
+    pub fn recover_keys_on_demand(&mut self) {
+        self.recovers_on_demand = true;
+        self.acks.forgets_entries = true;
+    }
+
+    /// Adds the entries of `key` to the ack history, unless it has the key.
+    pub(super) fn recover_key(&mut self, world: &World, key: &Key) {
+        if self.acks.get(key).is_some() {
+            return;
+        }
+        let mut owners = world.topology.replicas(key.token()).as_slice().to_vec();
+        owners.sort_unstable();
+        for id in owners {
+            let is_known = self.acks.newest(key).is_some_and(|write| {
+                write.confirmed().contains(id) && has_plain_value(world, id, key, write.version)
+            });
+            if !is_known && let Some(Some(entry)) = world.hosts.entry_at(id, key) {
+                self.recover_entry(world, id, key, &entry);
+            }
+        }
+    }
+
     /// Adds an entry from the WAL of `node` to the ack history.
     fn recover_entry(&mut self, world: &World, node: NodeId, key: &Key, entry: &Entry) {
         let replicas = world.topology.replicas(key.token()).as_slice();

@@ -137,6 +137,9 @@ impl Checkers {
         has_held: HasHeld,
     ) {
         let request = &client.request;
+        if self.recovers_on_demand {
+            self.recover_key(world, &request.key);
+        }
         self.note_bound(world, id, request, has_held);
         if let ClientOp::Get | ClientOp::Change { .. } = request.op {
             self.acks.start_read(id, &request.key);

@@ -9,9 +9,10 @@
 //!
 //! 1. `scan` replays every log, and finds the newest topology.
 //! 2. `check_logs` deals with the nodes whose log is missing.
-//! 3. `start_recovered` starts the nodes, and makes them adopt that topology.
+//! 3. `start_recovered` starts the nodes, which then adopt that topology.
 //! 4. *Leftovers* are moved aside: the directories of removed nodes and of failed joins.
-//! 5. `settle_recovered` waits for a leader, which resumes any unfinished ring change.
+//! 5. `settle_recovered` waits for a leader, which resumes any unfinished ring change. Requests
+//!    need no leader, so a single command on keys waits for one only if it has such work.
 //!
 //! Beside the logs, the directory has small [metadata files](Note). The *shutdown marker* says
 //! where each log ended at a clean close, and the *marks* say how far each log was synced.
@@ -38,11 +39,13 @@ use rayon::prelude::*;
 use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
+use super::effects::Effects;
 use super::lifecycle::{create_founders, hurry_election};
 use crate::api::latency::Latency;
 use crate::api::movement::lost_keys_note;
 use crate::api::{Error, OpenReport};
 use crate::world::World;
+use crate::world::config::Purpose;
 use crate::world::disks::{ClusterDir, files_remain};
 use crate::world::observation::{Observation, Sink};
 
@@ -98,7 +101,8 @@ impl ClusterDir {
         }
 
         let open = |(disk, identity): (Arc<FaultyDisk>, WalIdentity)| {
-            (identity.directory.clone(), Store::open(disk, identity, options.clone()))
+            let options = scan.closed.options_for(&identity.directory, options);
+            (identity.directory.clone(), Store::open(disk, identity, options))
         };
         // Real logs are replayed side by side. A simulated disk numbers its steps, so there the
         // order must be fixed.
@@ -238,6 +242,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 pub(super) fn recover(
     cluster: &mut Cluster,
     names: &[String],
+    purpose: Purpose,
     report: &mut OpenReport,
 ) -> Result<(), Error> {
     let mut options = cluster.world.store_options();
@@ -253,6 +258,21 @@ pub(super) fn recover(
     cluster.world.dir.load_power_losses(boot_ids, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
 
+    let is_quick = purpose != Purpose::Session && is_at_rest(&cluster.world);
+    if is_quick {
+        cluster.observers.checkers.recover_keys_on_demand();
+    } else {
+        cluster.observers.checkers.recover_ack_history(&cluster.world)?;
+    }
+    if let Some(newest) = &scan.newest {
+        for member in newest.nodes() {
+            adopt_durably(cluster, member.id, newest)?;
+        }
+        // A `clear` may have reached only some logs. All nodes have adopted it with the newest
+        // topology, so tell the checkers that the data is gone.
+        cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
+    }
+
     // Remove leftovers only now, because one of them may have been the only log with the newest
     // topology. If the last node has left, the FORMAT file must record that first. Otherwise the
     // next start would report that all logs are missing.
@@ -267,6 +287,13 @@ pub(super) fn recover(
     }
 
     let Some(newest) = &scan.newest else { return Ok(()) };
+    // The election finds out whether the disk is full.
+    let hosts = &cluster.world.hosts;
+    if is_quick && hosts.ids().all(|id| hosts.wal_error(*id).is_none()) {
+        // Otherwise `await_effects` would wait for the first election.
+        cluster.observers.effects = Some(Effects::default());
+        return Ok(());
+    }
     // A slow network may never elect a leader, so the session's latency applies only afterwards.
     let latency = cluster.world.config.latency.clone();
     if latency == Latency::NETWORK {
@@ -287,9 +314,6 @@ fn settle_recovered(
 ) -> Result<(), Error> {
     let unfinished = unfinished_change(&cluster.world, newest);
     hurry_election(cluster);
-    // A `clear` may have reached only some logs. All nodes have adopted it with the newest
-    // topology, so tell the checkers that the data is gone.
-    cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
 
     // The leader resumes the change that the topology names. If that removes the last node, no
     // leader remains.
@@ -390,7 +414,7 @@ fn check_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Res
     Ok(())
 }
 
-/// Starts every node that the newest topology names, and brings it to that topology.
+/// Starts every node that the newest topology names.
 fn start_recovered(
     cluster: &mut Cluster,
     scan: &mut ClusterScan,
@@ -428,12 +452,14 @@ fn start_recovered(
             Observation::Recovered { node: member.id, log: &recovered.wal },
         );
     }
-
-    cluster.observers.checkers.recover_ack_history(&cluster.world)?;
-    for member in newest.nodes() {
-        adopt_durably(cluster, member.id, newest)?;
-    }
     Ok(())
+}
+
+/// Returns true if a leader would have nothing to do for the nodes that have just started.
+fn is_at_rest(world: &World) -> bool {
+    world.topology.stage().is_none()
+        && world.hosts.ids().all(|id| world.is_settled(*id))
+        && world.hosts.agents().all(|(_, agent)| agent.election().uncommitted().is_none())
 }
 
 /// Moves virtual time to just after the end of the previous session.

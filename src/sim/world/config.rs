@@ -25,7 +25,29 @@ pub enum Backing {
         /// logs of another cluster with the same seed are refused (E105). No event and no answer
         /// depends on it.
         new_uid: u64,
+        /// What the cluster is opened for.
+        purpose: Purpose,
     },
+}
+
+impl Backing {
+    pub(crate) fn purpose(&self) -> Purpose {
+        match self {
+            Backing::Directory { purpose, .. } => *purpose,
+            Backing::Memory | Backing::Disk(_) => Purpose::Session,
+        }
+    }
+}
+
+/// What a data directory is opened for. One command on keys can do without some preparations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Any commands.
+    Session,
+    /// One command that reads keys.
+    OneRead,
+    /// One command that writes keys.
+    OneWrite,
 }
 
 /// Options that only tests and campaigns change.

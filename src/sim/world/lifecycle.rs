@@ -11,10 +11,10 @@
 //! too few are intact, it waits until all replicas are up and merges what they have.
 //!
 //! # Shutdown
-//! Closing the cluster takes three steps, so that the next opening can detect lost records:
+//! Closing the cluster takes two steps, so that the next opening can detect lost records:
 //! 1. [`World::seal_logs`] ends each log with a record which proves that the rest was synced.
-//! 2. [`World::save_marks`] saves each log's *mark*, the position up to which it is synced.
-//! 3. [`World::note_closed`] writes the *shutdown marker*, a file that says where the logs end.
+//! 2. [`World::note_closed`] saves each log's *mark*, the position up to which it is synced, and
+//!    writes the *shutdown marker*, a file that says where the logs end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -286,32 +286,29 @@ impl World {
         Ok(result?)
     }
 
-    /// Syncs a log, and ends it with a clock record and a close record.
+    /// Syncs a log, and ends it with a close record.
     fn seal(&self, store: &Store) -> Result<(), StorageError> {
+        // The close record says that everything before it is synced, so it comes after a sync.
         store.sync()?;
 
-        // If an append fails, the sync reports it.
-        let _ = store.log_clock(self.now);
-        let sealed = store.sync().and_then(|()| {
-            // The close record says that everything before it is synced, so it comes after a sync.
-            // Another sync makes the close record itself durable. It is a clock record too, dated
-            // one tick after the first, and the next session resumes after that time.
-            let close_time = self.now + Duration::from_micros(1);
-            let _ = store.log_close(close_time);
-            store.sync()
-        });
-        // On a full disk only these records are missing, and no client asked for them.
+        // It is a clock record, dated one tick ahead, and the next session resumes after that time.
+        // If the append fails, the sync reports it.
+        let _ = store.log_close(self.now + Duration::from_micros(1));
+        let sealed = store.sync();
+        // On a full disk only that record is missing, and no client asked for it.
         if matches!(sealed, Err(StorageError::DiskFull { .. })) { Ok(()) } else { sealed }
     }
 
     /// Saves each log's mark. If the next opening finds a log behind its mark, the log was rolled
     /// back. Failures are ignored, because older marks only detect fewer rollbacks.
     pub(crate) fn save_marks(&self) {
-        let directory = &self.dir.directory;
+        let _ = self.dir.directory.update_note(Note::Marks, &self.marks().to_text());
+    }
+
+    fn marks(&self) -> Witness {
         // If the file cannot be read, at most the marks of the nodes that are down are lost. If the
-        // error persists, `update_note` fails too and leaves the file for the next opening to
-        // report.
-        let saved_text = directory.read_note(Note::Marks).unwrap_or_default();
+        // error persists, saving fails too and leaves the file for the next opening to report.
+        let saved_text = self.dir.directory.read_note(Note::Marks).unwrap_or_default();
         let mut marks = Witness::from_text(&saved_text);
 
         // A node that is down cannot tell its mark, so it keeps the saved one.
@@ -321,12 +318,13 @@ impl World {
                 marks.observe(id, process.node.run(), mark);
             }
         }
-
-        let _ = directory.update_note(Note::Marks, &marks.to_text());
+        marks
     }
 
-    /// Writes the shutdown marker, with the time. The cluster must write nothing afterwards.
+    /// Writes the marks, and the shutdown marker with the time. The cluster must write nothing
+    /// afterwards.
     pub(crate) fn note_closed(&self) {
+        self.dir.directory.note_last_marks(&self.marks().to_text());
         // Without nodes there is nothing to resume.
         if self.hosts.is_empty() {
             return;

@@ -10,7 +10,7 @@ use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::api::{DiskCorruption, NodeState, OpenReport};
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_sim::cluster::{Backing, ClusterConfig, Purpose};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, run_line, small};
@@ -543,6 +543,7 @@ fn directory_keeps_its_settings() {
         replicas,
         vnodes,
         new_uid: 7,
+        purpose: Purpose::Session,
     };
 
     let config = ClusterConfig { replicas: 2, vnodes: 8, ..small(1) };

@@ -4,7 +4,7 @@ use kvsim::simulator::Error;
 use kvsim::{Cluster, Level, Time};
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::types::Duration;
-use kvsim_sim::cluster::Backing;
+use kvsim_sim::cluster::{Backing, Purpose};
 
 use super::workload::{TestClients, assert_sound};
 use super::{cluster_on, small};
@@ -63,6 +63,7 @@ fn disk_and_memory_runs_match() {
         replicas: None,
         vnodes: None,
         new_uid: 7,
+        purpose: Purpose::Session,
     };
     assert_eq!(story(4, backing, false), story(4, Backing::Memory, false));
 }

@@ -12,7 +12,9 @@ use kvsim_core::types::{CacheMode, Duration, Key, NodeId};
 use kvsim_sim::api::{
     AdminCommand, DiskCorruption, FaultInjection, HealScope, MessageKind, NodeState,
 };
-use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{
+    Backing, ClusterConfig, Purpose, ReplayPoint, Trap, TrapEffect, TrapEvent,
+};
 
 use super::workload::{TestClients, assert_sound};
 use super::{
@@ -309,6 +311,7 @@ fn lost_data_is_restored_after_reopen() {
         replicas: None,
         vnodes: None,
         new_uid: 7,
+        purpose: Purpose::Session,
     };
 
     let config = ClusterConfig { sync: SyncPolicy::Interval, ..small(4) };

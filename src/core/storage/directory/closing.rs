@@ -6,7 +6,7 @@
 //!
 //! But a WAL cannot grow while its data directory is closed. A clean shutdown therefore records
 //! each WAL's end in the `_CLOSED` marker. The next open rejects any longer WAL, and removes the
-//! marker before appending.
+//! marker before appending. The marker also tells it that all files are synced.
 //!
 //! A simulated cluster also records its virtual time there, because a node that is down cannot log
 //! it. After its checksum line, the marker has:
@@ -18,15 +18,19 @@
 //!
 //! # Caveats
 //! - There is no marker after a crash, and it lists no WALs if a node was down or its WAL had
-//!   stopped. Any length is then accepted.
+//!   stopped. Any length is then accepted. A power cut soon after the shutdown may take the marker
+//!   too, and then counts as a crash just before it.
 //! - A shorter foreign WAL without a newer or conflicting topology passes for a backup.
 
 use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{DirListing, Directory, Note};
+use super::{
+    DirListing, Directory, Note, create_temporary, temporary_name, with_checksum, write_temporary,
+};
 use crate::storage::StorageError;
+use crate::storage::store::StoreOptions;
 use crate::types::{Epoch, Time};
 
 /// The state of a WAL: its last topology and its length.
@@ -60,6 +64,13 @@ impl ClosedWals {
     /// Returns `true` if the directory was closed cleanly, with all WALs working and synced.
     pub fn is_known(&self) -> bool {
         !self.wals.is_empty()
+    }
+
+    /// Returns the `options` for the first opening of the WAL of `name`.
+    pub fn options_for(&self, name: &str, options: &StoreOptions) -> StoreOptions {
+        let mut options = options.clone();
+        options.wal.closed_at = self.wals.get(name).map(|wal| wal.sequence);
+        options
     }
 
     /// Fails with E105 if the WAL of `name` has gained records since shutdown, or has a topology
@@ -112,7 +123,22 @@ impl Directory {
             }
         }
         if !lines.is_empty() {
-            let _ = self.write_checked_note(Note::Closed, &lines);
+            // No fsync is needed, because the checksum reveals a torn marker.
+            let name = Note::Closed.name();
+            let _ = create_temporary(&*self.disk, name, &with_checksum(&lines))
+                .map(drop)
+                .and_then(|()| self.disk.rename(&temporary_name(name), name));
+        }
+    }
+
+    /// Replaces the marks at shutdown. A power cut may bring back those that were saved before, as
+    /// if it had come just before the shutdown. Errors are ignored for the same reason.
+    pub fn note_last_marks(&self, marks: &str) {
+        let name = Note::Marks.name();
+        // A file that is too large to be kvsim's stays, for the next opening to report.
+        if self.read_note(Note::Marks).is_ok_and(|saved| saved != marks) {
+            let _ = write_temporary(&*self.disk, name, marks)
+                .and_then(|()| self.disk.rename(&temporary_name(name), name));
         }
     }
 

@@ -4,7 +4,7 @@
 //! bytes here, so the caller decodes it, and says which nodes are members.
 //!
 //! This module has the rules that the three share. Each has its own loop over the WALs: a live node
-//! has only one WAL, the simulator replays all WALs in parallel, and the embedded store takes each
+//! has only one WAL, the simulator's nodes hold elections, and the embedded store takes each
 //! server's id from the topologies that it has read so far.
 
 use super::{Directory, node_uid};

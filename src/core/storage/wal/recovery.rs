@@ -23,7 +23,8 @@
 //! WAL has a record of it.
 //!
 //! Recovery fsyncs everything it keeps, so the replayed data is durable. Every step is idempotent,
-//! so a crash during recovery is safe.
+//! so a crash during recovery is safe. Only a WAL that is just as a clean shutdown has left it
+//! needs no fsync.
 //!
 //! After a failed fsync, Linux keeps the pages cached but never writes them (Rebello et al., "Can
 //! Applications Recover from fsync Failures?", 2020), and the process may die before it records the
@@ -105,7 +106,7 @@ pub(super) fn recover(
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(Vec<Segment>, WrittenEnd, WalRecovery), StorageError> {
     let directory = &identity.directory;
-    let files = prepare_directory(disk, directory)?;
+    let files = prepare_directory(disk, directory, options)?;
 
     // Replay the valid records.
     let mut past = PastRuns { known_loss: LostData::Nothing, has_acked_unsynced: false };
@@ -135,6 +136,12 @@ pub(super) fn recover(
         None => None,
     };
 
+    let is_durable = options.closed_at == Some(report.last_sequence)
+        && report.torn.is_none()
+        && loss.is_none()
+        && !files.is_unsynced
+        && superseded.is_empty();
+
     // Validation has passed. No file is modified before this point. Mark any loss first, so that a
     // crash during the later steps cannot hide it.
     remove(disk, &files.temporaries)?;
@@ -150,11 +157,16 @@ pub(super) fn recover(
 
     // Make the directory listing durable before acting on it: the crash may have happened between
     // renaming a compacted segment and the directory fsync.
-    disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
+    if !is_durable {
+        disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
+    }
     remove(disk, &superseded)?;
 
     // Cut off a torn write, and make the rest durable.
     let last_file = match (segments.last_mut(), tail) {
+        (Some(last), _) if is_durable => {
+            Some(disk.open(&last.name).map_err(|error| StorageError::writing(&last.name, &error))?)
+        }
         (Some(last), Some(tail)) => Some(make_durable(disk, last, &tail, &mut report)?),
         _ => None,
     };
@@ -255,10 +267,16 @@ fn corruption(
 }
 
 /// Creates the directory if necessary, and lists it. Fails on a foreign file or a removal marker.
-fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<WalFiles, StorageError> {
-    // Fsync even if it exists: an earlier run may have crashed between these two calls.
-    let created = disk.create_dir(directory).and_then(|()| disk.sync_dir(""));
-    created.map_err(|error| StorageError::writing(directory, &error))?;
+fn prepare_directory(
+    disk: &dyn Disk,
+    directory: &str,
+    options: &WalOptions,
+) -> Result<WalFiles, StorageError> {
+    if options.closed_at.is_none() {
+        // Fsync even if it exists: an earlier run may have crashed between these two calls.
+        let created = disk.create_dir(directory).and_then(|()| disk.sync_dir(""));
+        created.map_err(|error| StorageError::writing(directory, &error))?;
+    }
     let files = WalFiles::list(disk, directory)?;
     if let Some(file) = files.unexpected.first() {
         return Err(StorageError::Foreign { file: file.clone() });

@@ -21,7 +21,7 @@ use crate::api::stats::OpStatus;
 use crate::api::{HealScope, MessageKind, OperationKind, RequestOptions};
 use crate::check::ack_history::AckedWrite;
 use crate::check::truth::{is_gone, is_well};
-use crate::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect, TrapEvent};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Purpose, Trap, TrapEffect, TrapEvent};
 use crate::world::network::Traffic;
 use crate::world::observation::{Observation, Sink};
 
@@ -303,7 +303,13 @@ fn staged_writes_are_not_reported_missing() {
 /// Three nodes with data in `path`.
 fn on_files(path: &Path, seed: u64) -> Cluster {
     let locked = LockedDir::lock(path).unwrap();
-    let backing = Backing::Directory { locked, replicas: None, vnodes: None, new_uid: seed };
+    let backing = Backing::Directory {
+        locked,
+        replicas: None,
+        vnodes: None,
+        new_uid: seed,
+        purpose: Purpose::Session,
+    };
     cluster_with(
         ClusterConfig { replicas: 2, vnodes: 16, seed, ..ClusterConfig::default() },
         backing,
