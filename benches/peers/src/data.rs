@@ -1,5 +1,9 @@
 //! The keys and values.
 
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
 pub const VALUE_BYTES: usize = 100;
 
 /// Returns 16 bytes. Neighbouring numbers give distant keys, as hashed ids are.
@@ -17,6 +21,15 @@ pub fn value(number: u64, round: u64) -> Vec<u8> {
 /// Returns a key of 16 characters and a value, which need no quotes at the prompt.
 pub fn text_pair(number: u64) -> (String, String) {
     (format!("{:016x}", scatter(number)), format!("{number:0VALUE_BYTES$}"))
+}
+
+/// Writes the first [text pairs](text_pair) to a file, with a tab between a key and its value.
+pub fn write_pairs(path: &Path, count: u64) -> io::Result<()> {
+    let mut file = BufWriter::new(File::create(path)?);
+    for (key, value) in (0..count).map(text_pair) {
+        writeln!(file, "{key}\t{value}")?;
+    }
+    file.flush()
 }
 
 /// Mixes the bits of a number, by a multiplication with 2^64 divided by the golden ratio.

@@ -2,10 +2,12 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml [TABLE [KEYS [ROUNDS]]]`
 //!
-//! The table `etcd` needs that program. The program `kvsim` is built, unless `KVSIM` names one.
+//! The table `etcd` needs that program, and `commands` needs sqlite3. The program `kvsim` is built,
+//! unless `KVSIM` names one.
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
+mod commands;
 mod data;
 mod durable;
 mod library;
@@ -13,6 +15,7 @@ mod parts;
 mod programs;
 mod prompt;
 mod servers;
+mod session;
 mod stores;
 mod table;
 
@@ -25,7 +28,8 @@ use table::Plan;
 
 /// The name of each table, and its default number of keys. The clients of `durable` and `etcd` run
 /// for a fixed time instead.
-const TABLES: [(&str, u64); 5] = [
+const TABLES: [(&str, u64); 6] = [
+    ("commands", 1_000_000),
     ("prompt", 300_000),
     ("library", 1_000_000),
     ("durable", 0),
@@ -58,6 +62,7 @@ fn main() -> Result<()> {
     {
         let plan = Plan { keys: keys.unwrap_or(default_keys), rounds };
         match table {
+            "commands" => commands::compare(&plan, &program()?),
             "prompt" => prompt::compare(&plan, &program()?),
             "library" => library::compare(&plan),
             "durable" => durable::compare(&plan),

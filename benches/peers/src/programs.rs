@@ -14,6 +14,6 @@ pub fn output_of(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn not_started(command: &Command) -> String {
+pub fn not_started(command: &Command) -> String {
     format!("cannot start {}; is it installed?", command.get_program().display())
 }

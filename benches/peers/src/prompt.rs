@@ -1,16 +1,14 @@
 //! The prompt on a data directory, beside the library with as many keys.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::fs;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use kvsim_core::KeyValueStore;
 
-use crate::data::{VALUE_BYTES, text_pair};
+use crate::data::{VALUE_BYTES, write_pairs};
 use crate::library::Work;
+use crate::session::Session;
 use crate::table::{Plan, median, print_head, print_row};
 
 /// The seconds of one round.
@@ -27,11 +25,7 @@ struct Times {
 
 pub fn compare(plan: &Plan, program: &Path) -> Result<()> {
     let place = tempfile::tempdir()?;
-    let mut file = BufWriter::new(File::create(place.path().join("pairs.tsv"))?);
-    for (key, value) in (0..plan.keys).map(text_pair) {
-        writeln!(file, "{key}\t{value}")?;
-    }
-    file.flush()?;
+    write_pairs(&place.path().join("pairs.tsv"), plan.keys)?;
     let rounds = plan.repeat(|| measure(program, place.path(), plan.keys))?;
 
     print_head(
@@ -55,11 +49,11 @@ pub fn compare(plan: &Plan, program: &Path) -> Result<()> {
 }
 
 fn measure(program: &Path, place: &Path, keys: u64) -> Result<Times> {
-    let (mut session, _) = Session::open(program, place)?;
+    let (mut session, _) = Session::kvsim(program, place, &["--data-dir", "data"])?;
     let load = session.time("load pairs.tsv")?;
     let first_peak = session.end()?;
 
-    let (mut session, open) = Session::open(program, place)?;
+    let (mut session, open) = Session::kvsim(program, place, &["--data-dir", "data"])?;
     let check = session.time("check")?;
     let join = session.time("addnode node4")?;
     let peak = session.end()?.zip(first_peak).map(|(one, other)| one.max(other));
@@ -77,48 +71,4 @@ fn measure(program: &Path, place: &Path, keys: u64) -> Result<Times> {
         library_load: keys as f64 / puts,
         library_open: keys as f64 / replayed,
     })
-}
-
-/// A running `kvsim` that takes its commands from a pipe.
-struct Session {
-    child: Child,
-    answers: BufReader<ChildStdout>,
-}
-
-impl Session {
-    /// Returns the session, and the seconds until its first answer.
-    fn open(program: &Path, place: &Path) -> Result<(Session, f64)> {
-        let started = Instant::now();
-        let mut command = Command::new(program);
-        command.args(["--data-dir", "data", "--trust", "--bail"]).current_dir(place);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let answers = BufReader::new(child.stdout.take().context("no pipe")?);
-        let mut session = Session { child, answers };
-        session.time("")?;
-        Ok((session, started.elapsed().as_secs_f64()))
-    }
-
-    /// Returns the seconds that a command takes. The answer to `clock` marks its end.
-    fn time(&mut self, command: &str) -> Result<f64> {
-        let started = Instant::now();
-        writeln!(self.child.stdin.as_ref().context("no pipe")?, "{command}\nclock")?;
-        let mut line = String::new();
-        while !line.contains("event hash") {
-            line.clear();
-            ensure!(self.answers.read_line(&mut line)? > 0, "'{command}' has failed");
-        }
-        Ok(started.elapsed().as_secs_f64())
-    }
-
-    /// Ends the session, and returns its peak memory in MB.
-    fn end(mut self) -> Result<Option<f64>> {
-        let status =
-            fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        let peak = status.lines().find_map(|line| {
-            line.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<f64>().ok()
-        });
-        // This closes the pipe first.
-        ensure!(self.child.wait()?.success(), "the session has failed");
-        Ok(peak.map(|kibibytes| kibibytes * 1_024.0 / 1e6))
-    }
 }
