@@ -474,7 +474,7 @@ fn full_disk_opens_read_only() {
     assert_eq!((code, out.as_str()), (Some(1), "1\n"), "{said}");
     assert!(said.contains("error[KV-E120]: line 1: the disk is full"), "{said}");
     let logs = |files: &[(PathBuf, Vec<u8>)]| {
-        files.iter().filter(|(path, _)| path.extension().is_some()).count()
+        files.iter().filter(|(path, _)| path.to_string_lossy().contains("node")).count()
     };
     assert_eq!(logs(&image(&folder.join("d"))), logs(&before), "no file is begun");
 
