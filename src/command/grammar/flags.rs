@@ -52,7 +52,7 @@ pub(super) const HEAL_SCOPE: Argument = optional("network|disk|clock|all", ArgKi
 pub(super) const WEIGHT: Flag = option(
     "--weight",
     required("W", ArgKind::Weight),
-    "the node's share of the ring, where 2 is twice the usual share",
+    "the node's size, where 2 has twice the usual share of the ring, capacity and cache",
 );
 pub(super) const ZONE: Flag = option(
     "--zone",

@@ -172,8 +172,10 @@ impl SessionControl<'_> {
         if sync != old.sync {
             effects.notes = set_sync(self.world, sync);
         }
+        for id in self.world.hosts.ids_where(|_, _| true) {
+            effects.evicted += self.world.hosts.size_cache(id, cache_entries) as u64;
+        }
         for node in self.world.hosts.nodes_mut() {
-            effects.evicted += node.set_cache_entries(cache_entries) as u64;
             node.set_hedge(hedge);
         }
         if *latency != old.latency {

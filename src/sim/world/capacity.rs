@@ -2,7 +2,7 @@
 //! order.
 //!
 //! To *charge* work is to keep the node busy for the time that the work takes, multiplied on a slow
-//! node. A request goes through these steps:
+//! node and divided by the node's weight. A request goes through these steps:
 //!
 //! 1. [`World::enqueue`] puts it into its receiver's queue.
 //! 2. [`World::serve_next`] charges its service time and its bytes, and schedules a `Served` event.
@@ -174,6 +174,7 @@ impl World {
         // Requests that were queued before the capacity was turned off are served at once.
         let capacity = self.config.capacity.unwrap_or(Capacity::new(u64::MAX));
         let now = self.now;
+        let cost_factor = self.cost_factor(node);
         while let Some(queue) = self.hosts.queue_mut(node)
             && let Some(request) = queue.waiting.pop_front()
         {
@@ -207,7 +208,7 @@ impl World {
                 service_us *= exponential(&mut self.service_rng);
             }
             let cost_us = service_us + capacity.transfer_us(bytes);
-            queue.work.charge(now, cost_us * self.faults.slowness(node));
+            queue.work.charge(now, cost_us * cost_factor);
             let timer = self.queue.schedule(queue.work.free_at(), SimEvent::Served { node });
             queue.in_service = Some(Service { request: Some(request), identity, arrived, timer });
             return;
@@ -252,12 +253,18 @@ impl World {
         let Body::Answer(_) = &envelope.body else { return Duration::ZERO };
 
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
+        let cost_factor = self.cost_factor(envelope.from);
         let Some(queue) = self.hosts.queue_mut(envelope.from) else { return Duration::ZERO };
         if transfer_us > 0.0 {
-            queue.work.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
+            queue.work.charge(self.now, transfer_us * cost_factor);
             queue.reply_at = queue.work.free_at();
         }
         queue.reply_at.since(self.now)
+    }
+
+    /// Returns how many times longer than usual some work takes on `node`.
+    fn cost_factor(&self, node: NodeId) -> f64 {
+        self.faults.slowness(node) / self.hosts.get(node).map_or(1.0, |host| host.weight)
     }
 
     /// Loses the requests of a node whose process has ended.

@@ -27,6 +27,8 @@ use super::queue::EventId;
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     pub(crate) name: Arc<str>,
+    /// Its size as a multiple of the usual machine, which scales its capacity and its cache.
+    pub(crate) weight: f64,
     /// The time at which it was added to the world.
     pub(crate) added_at: Time,
     pub(crate) process: Option<HostProcess>,
@@ -97,6 +99,11 @@ pub struct HostProcess {
 }
 
 impl Host {
+    /// Returns the size of its cache, if the usual machine has `usual` entries.
+    pub(crate) fn cache_entries(&self, usual: usize) -> usize {
+        (usual as f64 * self.weight).ceil() as usize
+    }
+
     /// Returns the node, if it is up.
     pub(crate) fn node_mut(&mut self) -> Option<&mut Node> {
         self.process.as_mut().map(|process| &mut process.node)

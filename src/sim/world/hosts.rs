@@ -43,10 +43,18 @@ pub struct Hosts {
 
 impl Hosts {
     /// Adds a host that is down.
-    pub(super) fn insert(&mut self, member: &Member, now: Time) {
+    pub(super) fn insert(&mut self, member: &Member, weight: f64, now: Time) {
         self.names.insert(member.id, Arc::clone(&member.name));
-        let host = Host { name: Arc::clone(&member.name), added_at: now, ..Host::default() };
+        let host =
+            Host { name: Arc::clone(&member.name), weight, added_at: now, ..Host::default() };
         self.hosts.insert(member.id, host);
+    }
+
+    /// Sizes the cache of a running node by its weight. Returns the number of values evicted.
+    pub(crate) fn size_cache(&mut self, id: NodeId, usual_entries: usize) -> usize {
+        let Some(host) = self.hosts.get_mut(&id) else { return 0 };
+        let entries = host.cache_entries(usual_entries);
+        host.node_mut().map_or(0, |node| node.set_cache_entries(entries))
     }
 
     pub(crate) fn remove(&mut self, id: NodeId) -> Option<Host> {

@@ -145,7 +145,8 @@ impl World {
     }
 
     pub(crate) fn insert_host(&mut self, member: &Member, sink: &mut impl Sink) {
-        self.hosts.insert(member, self.now);
+        let weight = f64::from(member.vnodes) / f64::from(self.topology.record().vnodes);
+        self.hosts.insert(member, weight, self.now);
         self.network.update_cuts(&self.hosts);
         sink.observe(self, Observation::HostAdded(member.id));
     }
@@ -220,6 +221,7 @@ impl World {
 
         self.faults.last_disruption = now;
         self.hosts.start(id, node, &recovered.wal, now);
+        self.hosts.size_cache(id, self.config.cache_entries);
         sink.observe(self, Observation::ProcessStarted { node: id, newest });
         Ok(recovered)
     }

@@ -42,7 +42,8 @@ fn peak_bytes(world: &World, options: &ClientsOptions, own_keys: f64) -> f64 {
     let value_size = options.value_size as f64;
     let lag = seconds(COMPACTION_DELAY) + keys * value_size / COMPACTED_BYTES_PER_SECOND;
     let in_wal = written.min(keys * WAL_RECORDS_PER_KEY + write_rate * lag);
-    let cached = if has_reads { keys.min(world.config.cache_entries as f64) } else { 0.0 };
+    let caches = world.hosts.values().map(|host| host.cache_entries(world.config.cache_entries));
+    let cached = if has_reads { keys.min(caches.max().unwrap_or(0) as f64) } else { 0.0 };
     let in_flight = match options.load {
         Load::Clients(clients) => writes.min(clients as f64),
         // `Workload::check` limits the bytes per second of an open loop.
@@ -72,7 +73,8 @@ fn max_rate(world: &World, options: &ClientsOptions) -> f64 {
 
     // Nodes with a capacity serve only so many requests per second.
     let Some(capacity) = world.config.capacity else { return rate };
-    rate.min(world.hosts.len() as f64 / seconds(capacity.mean_cost(options.value_size)))
+    let machines: f64 = world.hosts.values().map(|host| host.weight).sum();
+    rate.min(machines / seconds(capacity.mean_cost(options.value_size)))
 }
 
 fn seconds(duration: Duration) -> f64 {
