@@ -6,7 +6,7 @@
 
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
-use super::grammar::{FaultCommand, InspectCommand, Need, OperatorCommand, Spec};
+use super::grammar::{FaultCommand, InspectCommand, Need, OperatorCommand, SimulatorCommand, Spec};
 use super::hints::USE_SIMULATOR;
 use super::{Command, CommandError, ParsedCommand};
 
@@ -76,6 +76,7 @@ fn refused_form(parsed: &ParsedCommand) -> String {
         }
         Command::Operator(OperatorCommand::RemoveNode { .. }) => "`removenode` with several nodes",
         Command::Fault(FaultCommand::OnRandomNodes { .. }) => "`kill --random`",
+        Command::Simulator(SimulatorCommand::Clients(_, Some(_))) => "`clients --trace`",
         // "`abort` is not available" would be wrong: it closes what a refused `begin` has opened.
         Command::Transaction(_) => "a transaction",
         _ => return format!("`{}`", parsed.spec.name),

@@ -13,6 +13,7 @@ mod load;
 mod quotes;
 mod spool;
 mod table;
+mod trace;
 mod window;
 
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -28,6 +29,7 @@ use kvsim_sim::api::{
 
 pub(super) use self::load::Load;
 pub(crate) use self::load::read_ahead;
+pub(super) use self::trace::read_trace;
 use self::window::{FailedPut, MAX_BYTES, PutWindow};
 use super::error::CommandError;
 use super::grammar::FileFormat;

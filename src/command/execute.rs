@@ -18,6 +18,7 @@ use kvsim_sim::api::{
     Inspection, KeyAction, KeyCount, KeyRequest, MetricsView, OpReport, RequestOptions,
     RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
 };
+use kvsim_sim::cluster::Trace;
 
 use super::bulk::{get, put};
 use super::files::{self, OpenFn};
@@ -118,7 +119,7 @@ fn dispatch(
         Command::Operator(command) => operate(backend, command, progress),
         Command::Fault(command) => faults::execute(backend, command, open_input),
         Command::Simulator(command) => match backend.simulator() {
-            Some(cluster) => simulate(cluster, command, progress),
+            Some(cluster) => simulate(cluster, command, open_input, progress),
             None => {
                 let servers = backend.servers().map_err(|_| unsupported("virtual time"))?;
                 pass_real_time(servers, command, progress)
@@ -422,7 +423,7 @@ fn pass_real_time(
         SimulatorCommand::WaitFailover => {
             Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut report_progress)?))
         }
-        SimulatorCommand::Clients(options) => Response::ClientsStarted {
+        SimulatorCommand::Clients(options, None) => Response::ClientsStarted {
             options: store.start_clients(options)?,
             until: Time::after_start(options.duration),
             preload: None,
@@ -433,6 +434,7 @@ fn pass_real_time(
         }
         // For real stores, the session handles `check` itself.
         SimulatorCommand::Check { .. }
+        | SimulatorCommand::Clients(_, Some(_))
         | SimulatorCommand::Step { .. }
         | SimulatorCommand::GoTo { .. }
         | SimulatorCommand::ShowSettings { .. }
@@ -449,6 +451,7 @@ fn pass_real_time(
 fn simulate(
     cluster: &mut Cluster,
     command: SimulatorCommand,
+    open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let now = cluster.now();
@@ -469,7 +472,10 @@ fn simulate(
                 in_flight: cluster.inspect().requests_in_flight(),
             }
         }
-        SimulatorCommand::Clients(options) => start_clients(cluster, options)?,
+        SimulatorCommand::Clients(options, file) => {
+            let trace = file.map(|file| bulk::read_trace(&file, cluster, open_input, progress));
+            start_clients(cluster, options, trace.transpose()?)?
+        }
         SimulatorCommand::StopClients => stop_clients(cluster)?,
         SimulatorCommand::ShowSettings { only } => {
             let settings = only.map_or(SETTINGS, slice::from_ref);
@@ -503,8 +509,13 @@ fn simulate(
     })
 }
 
-fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Response, CommandError> {
-    match cluster.start_clients(options) {
+fn start_clients(
+    cluster: &mut Cluster,
+    mut options: ClientsOptions,
+    trace: Option<Trace>,
+) -> Result<Response, CommandError> {
+    options.trace_reads = trace.as_ref().map(|trace| trace.remaining);
+    match cluster.start_clients_on(options, trace) {
         Ok(preload) => {
             let preload = if preload.keys > 0 { Some(preload) } else { None };
             let until = cluster.now() + options.duration;

@@ -22,7 +22,7 @@ pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
     DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand, NodeFault,
-    OperatorCommand, SessionCommand, SimulatorCommand, TransactionCommand,
+    OperatorCommand, SessionCommand, SimulatorCommand, TraceFile, TransactionCommand,
 };
 pub use table::SPECS;
 

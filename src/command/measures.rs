@@ -99,6 +99,11 @@ impl<'a> Reading<'a> {
         Reading { cluster, clients, metrics: OnceCell::new(), availability: OnceCell::new() }
     }
 
+    /// Returns true if `hit_rate` describes caches that were still filling.
+    pub fn has_filling_caches(&self) -> bool {
+        self.reads().is_some_and(|reads| reads.cache.were_filling())
+    }
+
     fn sample(&self) -> Option<ClientsSample> {
         Some(self.clients?.sample)
     }

@@ -63,6 +63,8 @@ pub struct Run {
     pub has_unmeasured_clients: bool,
     /// True if it ended while a node was down after a power loss.
     pub has_uncounted_losses: bool,
+    /// True if most of its cache misses went into caches that were not full yet.
+    pub has_filling_caches: bool,
 }
 
 impl Sweep {

@@ -201,7 +201,7 @@ fn run_plain(
     // Some commands need a report first, or change how keys are put.
     match &command {
         // New clients replace the running ones, unless they would be refused.
-        Command::Simulator(SimulatorCommand::Clients(options))
+        Command::Simulator(SimulatorCommand::Clients(options, None))
             if cluster.check_clients(*options).is_ok() =>
         {
             report_clients(cluster.stop_clients(), progress)?

@@ -110,5 +110,6 @@ fn measure(sweep: &Sweep, cluster: &Cluster, combination: usize, seed: u64) -> R
         depends_on_ring: nodes > usize::from(cluster.config().replicas),
         has_unmeasured_clients: cluster.inspect().workload().is_unmeasured(cluster.now()),
         has_uncounted_losses: cluster.inspect().has_uncounted_losses(),
+        has_filling_caches: reading.has_filling_caches(),
     }
 }

@@ -90,7 +90,7 @@ pub use recording::Records;
 pub use requests::Clients;
 pub use rig::Rig;
 pub use session::SessionControl;
-pub use workload::{Measurement, ReadCounts, WorkloadState};
+pub use workload::{Measurement, ReadCounts, Trace, WorkloadState};
 
 /// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives
 /// the same run.

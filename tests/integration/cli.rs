@@ -44,6 +44,7 @@ mod shell;
 mod simulate;
 mod skew;
 mod sweep;
+mod trace;
 mod traffic;
 mod ui;
 mod zones;

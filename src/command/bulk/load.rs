@@ -246,7 +246,7 @@ fn format(path: &Path, layout: &FileLayout) -> Option<FileFormat> {
 }
 
 /// Opens a file with the reader for its format.
-fn open(
+pub(super) fn open(
     path: &Path,
     layout: &FileLayout,
     open_input: OpenFn<'_>,

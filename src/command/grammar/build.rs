@@ -9,7 +9,7 @@ use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
 use super::{
     ArgKind, Args, Command, DataCommand, FaultCommand, InspectCommand, NodeFault, OperatorCommand,
-    SessionCommand, SimulatorCommand, Spec, TransactionCommand, find,
+    SessionCommand, SimulatorCommand, Spec, TransactionCommand, files, find,
 };
 use crate::command::settings::{self, Change};
 use crate::command::sweep::{Sweep, Varied};
@@ -157,6 +157,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
     };
+    let trace = files::trace(args)?;
     let preset = args.flag("--workload", Preset::from_name);
 
     // Reject flags that conflict, or that would have no effect.
@@ -187,6 +188,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
 
     let defaults = match preset {
         Some(preset) => ClientsOptions::from_preset(load, preset),
+        None if trace.is_some() => ClientsOptions { reads: 1.0, ..ClientsOptions::new(load) },
         None => ClientsOptions::new(load),
     };
     let duration = args.flag("--for", units::duration).unwrap_or(defaults.duration);
@@ -196,7 +198,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     }
     let size =
         |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
-    Ok(Command::Simulator(SimulatorCommand::Clients(ClientsOptions {
+    let options = ClientsOptions {
         reads: args.flag("--mix", units::mix).unwrap_or(defaults.reads),
         level: args.request().level,
         duration,
@@ -210,7 +212,8 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
         retry_budget: args.flag("--retry-budget", units::percent).map(|percent| percent / 100.0),
         every: args.flag("--every", units::duration),
         ..defaults
-    })))
+    };
+    Ok(Command::Simulator(SimulatorCommand::Clients(options, trace)))
 }
 
 /// `config [NAME]` shows settings, and `config NAME VALUE` changes one.

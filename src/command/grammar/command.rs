@@ -120,6 +120,16 @@ pub struct FileLayout {
     pub no_header: bool,
 }
 
+/// The file of `clients --trace`.
+#[derive(Clone, Debug)]
+pub struct TraceFile {
+    /// The file.
+    pub path: PathBuf,
+    /// The layout of a table, with its format and the column of its keys. Without one, each line is
+    /// a key.
+    pub table: Option<FileLayout>,
+}
+
 /// A command that begins or ends a transaction. Without a `name`, it acts on the current one.
 #[derive(Clone, Debug)]
 pub enum TransactionCommand {
@@ -235,8 +245,8 @@ pub enum SimulatorCommand {
     Step { count: u64 },
     /// `goto TIME`
     GoTo { time: Time },
-    /// `clients N [--mix R/W] [--for D] [--consistency L]`
-    Clients(ClientsOptions),
+    /// `clients N [--mix R/W] [--for D] [--consistency L] [--trace FILE]`
+    Clients(ClientsOptions, Option<TraceFile>),
     /// `clients stop`
     StopClients,
     /// `config [NAME]`
@@ -340,7 +350,9 @@ impl Command {
                 let names = [read.map(|_| "read"), write.map(|_| "write")];
                 names.into_iter().flatten().map(settings::named).collect()
             }
-            Command::Simulator(SimulatorCommand::Clients(options)) if options.level.is_some() => {
+            Command::Simulator(SimulatorCommand::Clients(options, _))
+                if options.level.is_some() =>
+            {
                 vec![settings::named("consistency")]
             }
             Command::Fault(FaultCommand::Latency { .. }) => vec![settings::named("latency")],
@@ -506,7 +518,7 @@ impl SimulatorCommand {
             | Self::WaitFailover
             | Self::Step { .. }
             | Self::GoTo { .. }
-            | Self::Clients(_)
+            | Self::Clients(..)
             | Self::StopClients
             | Self::ShowSettings { .. }
             | Self::Configure(_)

@@ -1,23 +1,70 @@
-//! Builds `load` and `dump` from their arguments.
+//! Reads the arguments that describe a file: those of `load`, `dump` and `clients --trace`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::args::Args;
-use super::command::{BulkCommand, Command, Delimiter, FileFormat, FileLayout};
+use super::command::{BulkCommand, Command, Delimiter, FileFormat, FileLayout, TraceFile};
 use crate::command::UsageError;
 
 pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
     let path = PathBuf::from(args.text()?);
-    let layout = FileLayout {
+    let layout = FileLayout { value: args.flag_text("--value"), ..layout(args) };
+    check_layout(args, &layout, &path)?;
+    Ok(Command::Bulk(BulkCommand::Load {
+        path,
+        layout,
+        options: args.request(),
+        overwrites: args.has("--overwrite"),
+    }))
+}
+
+/// Returns the file of `clients --trace`, if that flag is given.
+pub(super) fn trace(args: &Args) -> Result<Option<TraceFile>, UsageError> {
+    let table_flag = args.first_given(&["--key", "--as", "--delimiter", "--no-header"]);
+    let Some(path) = args.flag("--trace", |text| Some(PathBuf::from(text))) else {
+        return match table_flag {
+            Some("--key") => {
+                Err(args.bad_flag("--key", "needs `--trace` (or do you mean `--keys`?)"))
+            }
+            Some(flag) => Err(args.bad_flag(flag, "needs `--trace`")),
+            None => Ok(None),
+        };
+    };
+    if let Some(flag) =
+        args.first_given(&["--mix", "--zipf", "--keys", "--workload", "--value-size"])
+    {
+        return Err(args.bad_flag(flag, "cannot be used with `--trace`"));
+    }
+
+    match table_flag {
+        None => Ok(Some(TraceFile { path, table: None })),
+        Some("--key") => {
+            let mut layout = layout(args);
+            // To `load` this extension means kvsim's native format, which has no columns.
+            if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tsv")) {
+                layout.format.get_or_insert(FileFormat::Tsv);
+            }
+            check_layout(args, &layout, &path)?;
+            Ok(Some(TraceFile { path, table: Some(layout) }))
+        }
+        Some(flag) => Err(args.bad_flag(flag, "needs `--key`, which names the column of the keys")),
+    }
+}
+
+fn layout(args: &Args) -> FileLayout {
+    FileLayout {
         format: named_format(args),
         delimiter: args.flag("--delimiter", Delimiter::from_name),
         key: args.flag_text("--key"),
-        value: args.flag_text("--value"),
+        value: None,
         no_header: args.has("--no-header"),
-    };
+    }
+}
 
-    // Reject the flags that this format would ignore. `None` is kvsim's native format.
-    let format = layout.format.or(FileFormat::from_path(&path));
+/// Rejects the flags that the format of the file would ignore.
+fn check_layout(args: &Args, layout: &FileLayout, path: &Path) -> Result<(), UsageError> {
+    // `None` is kvsim's native format.
+    let format = layout.format.or(FileFormat::from_path(path));
     if layout.delimiter.is_some() && format != Some(FileFormat::Csv) {
         return Err(args.bad_flag("--delimiter", "needs `--as csv`"));
     }
@@ -26,16 +73,10 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
         Some(FileFormat::JsonLines) => &["--no-header"],
         Some(FileFormat::Csv | FileFormat::Tsv) => &[],
     };
-    if let Some(flag) = args.first_given(unsupported_flags) {
-        return Err(args.bad_flag(flag, "needs a format with columns, such as `--as tsv`"));
+    match args.first_given(unsupported_flags) {
+        Some(flag) => Err(args.bad_flag(flag, "needs a format with columns, such as `--as tsv`")),
+        None => Ok(()),
     }
-
-    Ok(Command::Bulk(BulkCommand::Load {
-        path,
-        layout,
-        options: args.request(),
-        overwrites: args.has("--overwrite"),
-    }))
 }
 
 pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {

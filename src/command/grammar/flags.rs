@@ -95,14 +95,17 @@ pub(super) const EVENT_KINDS_NAMED: &str = "\
     send, deliver, local, drop, cut, duplicate; \
     commit, upkeep";
 
+const DELIMITER: Flag = option(
+    "--delimiter",
+    required("CHAR", ArgKind::Delimiter),
+    "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: the one that fits the first rows)",
+);
+const NO_HEADER: Flag =
+    switch("--no-header", "the first row is data too, and the columns are 1, 2 and so on");
+
 pub(super) const LOAD_FLAGS: &[Flag] = &[
     FILE_FORMAT,
-    option(
-        "--delimiter",
-        required("CHAR", ArgKind::Delimiter),
-        "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: the one that fits the \
-         first rows)",
-    ),
+    DELIMITER,
     option(
         "--key",
         COLUMN,
@@ -114,7 +117,7 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
         "the column or JSON field with the value (default: the other column, the whole row as \
          JSON, or the field 'value')",
     ),
-    switch("--no-header", "the first row is data too, and the columns are 1, 2 and so on"),
+    NO_HEADER,
     switch("--overwrite", "also replaces the values of existing keys"),
     CONSISTENCY,
     VIA,
@@ -212,6 +215,19 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         required("D", ArgKind::Lifetime),
         "also reports each interval of this length, as a table and as plots (needs `--for`)",
     ),
+    option(
+        "--trace",
+        FILE,
+        "reads the keys in this file, one per line and in that order, and then stops. It writes \
+         nothing (simulator only)",
+    ),
+    option("--key", COLUMN, "the trace is a table, and this column or JSON field has the keys"),
+    Flag {
+        summary: "that table is `csv`, `tsv` or `jsonl` (default: its extension)",
+        ..FILE_FORMAT
+    },
+    DELIMITER,
+    NO_HEADER,
 ];
 
 pub(super) const SWEEP_FLAGS: &[Flag] = &[

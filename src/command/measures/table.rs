@@ -46,7 +46,7 @@ pub static MEASURES: &[Measure] = &[
         role: Role::Outcome,
         period: Period::Clients,
         read: |run| {
-            let CacheReads { hits, misses } = run.reads()?.cache;
+            let CacheReads { hits, misses, .. } = run.reads()?.cache;
             percentage(hits, hits + misses)
         },
     },

@@ -7,13 +7,14 @@
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
-    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, FromWarmup,
-    Increments, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics, Preload, Preset,
-    QueueDrops, Stall,
+    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, FromWarmup, HotKey,
+    HotKeys, Increments, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics, Preload,
+    Preset, QueueDrops, Stall,
 };
 
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
+use crate::command::escape;
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{
     clock, counted, duration_literal, grouped, percent, share, significant, timespan,
@@ -27,6 +28,9 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     };
     let mut mix = match options.preset {
         Some(workload) => workload.name().to_owned(),
+        None if let Some(reads) = options.trace_reads => {
+            format!("a trace of {}", counted(reads, "read"))
+        }
         None if options.reads == 0.0 => "writes only".to_owned(),
         None if options.reads == 1.0 => "reads only".to_owned(),
         None => format!("{} reads", percent(options.reads).replace(".0%", "%")),
@@ -37,7 +41,11 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     if options.is_endless() {
         return out.line(&format!("Started {clients} ({mix}). `clients stop` ends them."));
     }
-    let end = if until == Time::NEVER {
+    let end = if until == Time::NEVER && options.trace_reads.is_some() {
+        "until it ends".to_owned()
+    } else if options.trace_reads.is_some() {
+        format!("until it ends, or until {}", clock(until))
+    } else if until == Time::NEVER {
         format!("until they have written {}", counted(options.keys, "key"))
     } else if out.base == TimeBase::Virtual {
         format!("until {}", clock(until))
@@ -133,6 +141,7 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
         lost_updates(out, increments);
     }
     keys_read(out, report);
+    hot_keys(out, report);
     caveats(out, report);
     rates(out, report);
     drops(out, report);
@@ -232,17 +241,48 @@ fn successful_reads(report: &ClientsReport) -> u64 {
 
 /// Writes which keys simulated clients have read, and their cache hit rate.
 fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
-    let Some(CacheReads { hits, misses }) = report.cache else { return };
+    let Some(cache @ CacheReads { hits, misses, .. }) = report.cache else { return };
     if successful_reads(report) == 0 || hits + misses == 0 {
         return;
     }
 
     let keys = match report.existing_keys {
         Some(keys) => format!("the cluster's {}", counted(keys, "key")),
+        None if report.options.trace_reads.is_some() => "the trace's keys".to_owned(),
         None if report.options.preset == Some(Preset::YcsbD) => "the latest keys".to_owned(),
         None => format!("the clients' {}", counted(report.options.keys, "key")),
     };
     out.line(&format!("Reads of {keys} had a cache hit rate of {}.", share(hits, hits + misses)));
+    if cache.were_filling() {
+        out.line(STILL_FILLING);
+    }
+}
+
+fn hot_keys(out: &mut TextWriter, report: &ClientsReport) {
+    let Some(HotKeys { keys, are_estimated }) = &report.hot_keys else { return };
+    let describe = |HotKey { key, share, primary }: &HotKey| {
+        let primary = primary.as_deref().unwrap_or("none");
+        format!("{} ({}, {primary})", escape::abbreviated(key), percent(*share))
+    };
+    let keys: Vec<String> = keys.iter().map(describe).collect();
+    let share = if *are_estimated { "estimated share" } else { "share" };
+    out.line(&format!("Hottest keys ({share}, primary): {}.", keys.join(", ")));
+}
+
+/// Says how many reads of a trace found no key.
+fn missing_keys(out: &mut TextWriter, missing: u64, reads: u64) {
+    match missing {
+        _ if reads == 0 => {}
+        0 => out.dim("Every read found its key."),
+        _ if missing == reads => out.line(
+            "No read found its key. `load` your data first, and use `--key` if the trace is a table.",
+        ),
+        _ => out.line(&format!(
+            "{} ({}) found no key. The hit rate counts only the others.",
+            counted(missing, "read"),
+            share(missing, reads)
+        )),
+    }
 }
 
 /// Warns about conditions that make the results misleading.
@@ -253,7 +293,9 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     // Reads that found no value, and the write-backs of read repair, are reported only if they
     // exceed a tenth of the reads.
     let has_empty_reads = report.empty_reads > reads / 10;
-    if has_empty_reads && out.base == TimeBase::Virtual {
+    if report.options.trace_reads.is_some() {
+        missing_keys(out, report.empty_reads, reads);
+    } else if has_empty_reads && out.base == TimeBase::Virtual {
         // Simulated clients preload their keys, so loading them by hand would not help.
         out.line(&format!("{} of the reads found no value.", share(report.empty_reads, reads)));
     } else if has_empty_reads && value_size > 0 && report.stopped_by.is_none() {
@@ -438,3 +480,6 @@ fn seconds(time: Duration) -> f64 {
 
 /// The most faults that a plot shows. Each is a shaded band, whose label takes a row.
 const MAX_BANDS: usize = 8;
+/// The caveat of a hit rate whose misses mostly went into caches that were not full.
+pub(super) const STILL_FILLING: &str =
+    "The caches were still filling. A longer `--warmup` leaves those misses out.";

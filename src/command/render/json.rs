@@ -670,7 +670,11 @@ fn comparison(report: &ReplayReport) -> Value {
 
 /// Describes the load that `clients` generates.
 fn clients_load(options: &ClientsOptions) -> Value {
-    merge([derived(options.load), optional("workload", options.preset.map(Preset::name))])
+    merge([
+        derived(options.load),
+        optional("workload", options.preset.map(Preset::name)),
+        optional("trace_reads", options.trace_reads),
+    ])
 }
 
 fn metrics(report: &MetricsReport) -> Value {

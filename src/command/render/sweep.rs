@@ -11,6 +11,7 @@ use self::columns::Column;
 use self::positions::{Position, Positions};
 pub(crate) use self::records::csv;
 pub(super) use self::records::json;
+use super::clients::STILL_FILLING;
 use crate::command::findings::{ErrorBar, Figure, FigureTable, Findings, Plot};
 use crate::command::measures::{Measure, Period, Role, Unit};
 use crate::command::numbers::{counted, grouped, plural};
@@ -152,12 +153,34 @@ fn remarks(report: &SweepReport, columns: &[Column]) -> Vec<String> {
     if runs.iter().any(|run| run.has_uncounted_losses) {
         remarks.extend(UNCOUNTED_LOSSES.map(str::to_owned));
     }
+    if columns.iter().any(|column| column.measure.name == "hit_rate") {
+        remarks.extend(remark_on_filling_caches(report));
+    }
     for Varied { name, setting, .. } in &sweep.varied {
         if setting.is_none() && settings::find(name).is_some() {
             remarks.push(format!("`--vary {name}` only fills `{{{name}}}`, and sets nothing."));
         }
     }
     remarks
+}
+
+/// Names the values whose hit rate describes caches that were still filling.
+fn remark_on_filling_caches(SweepReport { sweep, runs, .. }: &SweepReport) -> Option<String> {
+    let combinations = sweep.combinations();
+    let mut filling: Vec<_> = runs.iter().filter(|run| run.has_filling_caches).collect();
+    filling.dedup_by_key(|run| run.combination);
+    if filling.len() == combinations.len() {
+        return Some(STILL_FILLING.to_owned());
+    }
+    let rows: Vec<String> =
+        filling.iter().map(|run| sweep.describe(&combinations[run.combination])).collect();
+    let (first, others) = rows.split_first()?;
+    let others = match others {
+        [] => String::new(),
+        [second] => format!(" and {second}"),
+        _ => format!(" and {}", plural(others.len(), "more row")),
+    };
+    Some(format!("With {first}{others}: {STILL_FILLING}"))
 }
 
 /// Names the measures for which some of the `runs` had no data. Those may be the worst runs.

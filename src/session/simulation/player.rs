@@ -425,7 +425,7 @@ impl Player {
 pub fn stops_clients(command: &Command) -> bool {
     matches!(
         command,
-        Command::Simulator(SimulatorCommand::Clients(_))
+        Command::Simulator(SimulatorCommand::Clients(..))
             | Command::Session(SessionCommand::CheckHistory)
     )
 }

@@ -33,7 +33,7 @@ mod timeline;
 pub use timeline::{FaultLog, FaultPeriod};
 
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Duration, KeyChange, LimitError, Time, Value, parse_integer};
+use kvsim_core::types::{Duration, Key, KeyChange, LimitError, Time, Value, parse_integer};
 
 use self::errors::ErrorTally;
 use self::keys::KeyChooser;
@@ -87,6 +87,8 @@ pub struct Workload {
 pub struct WorkloadRequest {
     /// The number of its key, from 0.
     pub(crate) key: u64,
+    /// The key from a trace, which takes the place of that number.
+    pub(crate) traced_key: Option<Key>,
     is_write: bool,
     probe: Option<Probe>,
     /// True while its next attempt is a get. Some workloads write by read-modify-write, which
@@ -257,6 +259,7 @@ impl Workload {
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
         WorkloadRequest {
             key,
+            traced_key: None,
             is_write,
             probe,
             reads_next,
@@ -483,6 +486,7 @@ impl Workload {
             existing_keys: None,
             preloaded: None,
             cache: None,
+            hot_keys: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
             stopped_by: None,

@@ -13,7 +13,7 @@ use std::task::Poll;
 
 use kvsim_core::types::{Key, Level, NodeId};
 
-use super::{Cluster, WorkloadState};
+use super::{Cluster, Trace, WorkloadState};
 use crate::api::workload::preloaded_value;
 use crate::api::{ClientsOptions, Error, KeyAction, Preload, RequestOptions, StorageError};
 use crate::world::World;
@@ -28,7 +28,18 @@ impl Cluster {
     /// interrupt no new client runs, but some keys may have been written.
     #[doc(hidden)]
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<Preload, Error> {
-        let keys = WorkloadState::prepare(&self.world, &self.observers, options)?;
+        self.start_clients_on(options, None)
+    }
+
+    /// Like [`Cluster::start_clients`], but with a `trace` the clients take their keys from it, and
+    /// nothing is written first.
+    #[doc(hidden)]
+    pub fn start_clients_on(
+        &mut self,
+        options: ClientsOptions,
+        trace: Option<Trace>,
+    ) -> Result<Preload, Error> {
+        let keys = WorkloadState::prepare(&self.world, &self.observers, options, trace)?;
         self.stop_clients();
         if self.workload.is_running() {
             return Err(StorageError::Interrupted.into());

@@ -175,7 +175,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn finish_clients(&mut self, mut progress: impl FnMut(Time)) {
         self.workload.end_endless_load(&mut self.world);
-        // `ycsb-load` ends at a time that is not known in advance.
+        // `ycsb-load` and a trace end at a time that is not known in advance.
         if let Some(end) = self.workload.end()
             && end < Time::NEVER
         {

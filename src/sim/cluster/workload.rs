@@ -27,19 +27,24 @@
 //! thousand clients run in roughly real time.
 
 mod counters;
+mod hot_keys;
 mod key_set;
 mod measurement;
 mod memory;
+mod trace;
 
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
+use kvsim_core::types::{CacheMode, Diagnostic, Duration, Key, NodeId, Time, Version};
 
+use self::hot_keys::KeyCounter;
 use self::key_set::KeySet;
+use self::measurement::fills_cache;
 pub use self::measurement::{Measurement, ReadCounts};
+pub use self::trace::Trace;
 use super::observers::Observers;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
@@ -124,11 +129,15 @@ impl WorkloadState {
         world: &World,
         observers: &Observers,
         options: ClientsOptions,
+        trace: Option<Trace>,
     ) -> Result<KeySet, Error> {
         if world.hosts.is_empty() {
             return Err(Error::NoNodes);
         }
         Workload::check(options, world.config.max_value)?;
+        if trace.is_some() {
+            return Ok(KeySet { own: options.keys, trace, ..KeySet::default() });
+        }
         KeySet::choose(world, &observers.checkers.acks, &options)
     }
 
@@ -152,6 +161,9 @@ impl WorkloadState {
             workload,
             rng: world.streams.stream(&format!("clients {}", self.runs)),
             other_keys: keys.others,
+            trace: keys.trace,
+            trace_error: None,
+            key_counter: KeyCounter::default(),
             preloaded,
             reads: ReadCounts::default(),
             advance: None,
@@ -274,23 +286,24 @@ impl WorkloadState {
         let clients = self.running.as_mut()?;
         clients.scheduled_turns -= 1;
         let elapsed = world.now.since(clients.workload.started);
+        let is_new = request.is_none();
         let request = match request {
             Some(request) => *request,
-            None if clients.workload.is_over(elapsed) => return None,
-            None => {
-                let request = clients.workload.begin(elapsed, &mut clients.rng);
-                if let Load::Rate(rate) = clients.workload.options.load {
-                    clients.schedule_arrival(world, rate);
-                }
-                request
-            }
+            None => clients.begin(world, elapsed)?,
         };
 
         let (key, action) = clients.workload.attempt(&request);
-        let key = match clients.other_key(request.key) {
-            Some(other) => Key::new(other),
-            None => Key::new(key),
+        let key = match (&request.traced_key, clients.other_key(request.key)) {
+            (Some(traced), _) => Ok(traced.clone()),
+            (None, Some(other)) => Key::new(other),
+            (None, None) => Key::new(key),
         };
+        if let Ok(key) = &key
+            && is_new
+            && clients.workload.is_measured(&request)
+        {
+            clients.key_counter.add(key);
+        }
 
         // Choose a random coordinator among the nodes that can serve.
         let mut serving = world.hosts.ids_where(|_, host| host.is_serving() && !host.is_retiring);
@@ -352,7 +365,7 @@ impl WorkloadState {
         took: Duration,
     ) -> bool {
         if let Ok(OpReport::Read(read)) = answer {
-            self.count_read(id, read);
+            self.count_read(id, read, fills_cache(world, read));
         }
         let Some(clients) = &mut self.running else { return false };
         let Some(attempt) = clients.waiting.remove(&id) else { return false };
@@ -364,17 +377,17 @@ impl WorkloadState {
         true
     }
 
-    fn count_read(&mut self, id: OperationId, read: &ReadReport) {
+    fn count_read(&mut self, id: OperationId, read: &ReadReport, is_filling: bool) {
         match &mut self.running {
             Some(clients) if let Some(attempt) = clients.waiting.get(&id) => {
                 if clients.workload.is_measured(&attempt.request) {
-                    clients.reads.add(read);
+                    clients.reads.add(read, is_filling);
                 }
                 if let Some((_, reads)) = &mut clients.advance {
-                    reads.add(read);
+                    reads.add(read, is_filling);
                 }
             }
-            _ => self.other_reads.add(read),
+            _ => self.other_reads.add(read, is_filling),
         }
     }
 
@@ -385,7 +398,7 @@ impl WorkloadState {
         };
         let Some(mut clients) = self.running.take_if(is_idle) else { return };
         observers.observe(world, Observation::Clients { until: None });
-        // A run that was stopped, or has loaded all keys, ends within an interval.
+        // A run that was stopped, or is through with its keys, ends within an interval.
         if clients.workload.interval_end().is_some() {
             clients.end_interval(world);
             world.queue.reset(&mut clients.interval_timer, Time::NEVER, SimEvent::ClientInterval);
@@ -417,6 +430,11 @@ impl WorkloadState {
         }
         report.preloaded = Some(clients.preloaded);
         report.cache = Some(clients.reads.cache);
+        report.hot_keys = clients.key_counter.hot_keys(|key| {
+            let primary = world.topology.replicas(key.token()).as_slice().first()?;
+            Some(world.hosts.name(*primary))
+        });
+        report.stopped_by = clients.trace_error;
         report.total.busiest = clients.busiest;
         if let (Some(faults), Some(last)) = (observers.faults.take(), report.intervals.last()) {
             report.faults = faults.until(last.to);
@@ -436,6 +454,11 @@ struct SimulatedClients {
     workload: Workload,
     /// The keys that the clients read besides their own.
     other_keys: Vec<Vec<u8>>,
+    /// The keys that they read instead of all those.
+    trace: Option<Trace>,
+    trace_error: Option<Diagnostic>,
+    /// The keys of the requests that began after the warm-up.
+    key_counter: KeyCounter,
     /// The number of keys that were written before the run, so that reads find values.
     preloaded: u64,
     /// The reads of the requests that began after the warm-up.
@@ -506,6 +529,30 @@ impl WorkDone {
 }
 
 impl SimulatedClients {
+    /// Begins a new request at the time `elapsed` since the start. Returns `None` if the run is
+    /// over.
+    fn begin(&mut self, world: &mut World, elapsed: Duration) -> Option<WorkloadRequest> {
+        if self.workload.is_over(elapsed) {
+            return None;
+        }
+        let traced_key = match self.trace.as_mut().map(Trace::take) {
+            None => None,
+            Some(Ok(key)) => Some(key?),
+            Some(Err(error)) => {
+                self.trace_error = Some(error);
+                self.workload.stop_at(elapsed);
+                return None;
+            }
+        };
+
+        let mut request = self.workload.begin(elapsed, &mut self.rng);
+        request.traced_key = traced_key;
+        if let Load::Rate(rate) = self.workload.options.load {
+            self.schedule_arrival(world, rate);
+        }
+        Some(request)
+    }
+
     /// Returns the run so far, without its warm-up.
     fn measurement(&self, now: Time) -> Option<Measurement> {
         let Workload { options, started, .. } = self.workload;

@@ -4,7 +4,7 @@ use kvsim_core::error::Error;
 use kvsim_core::types::{Diagnostic, Duration, Level, named_enum};
 use serde::Serialize;
 
-use super::OperationMetrics;
+use super::{OperationMetrics, fields};
 
 /// The maximum request rate, per second. At this rate the simulation runs at about real time.
 pub const MAX_RATE: usize = 100_000;
@@ -48,6 +48,8 @@ pub struct ClientsOptions {
     /// is overwritten, but the loss of a probe stays visible. One write in 8 goes to a key that is
     /// written only once, as in Jepsen's set workload, and one in 16 increments a counter.
     pub has_probes: bool,
+    /// The number of reads in the trace that the clients follow, if they have one.
+    pub trace_reads: Option<u64>,
 }
 
 /// The arrival model (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
@@ -106,6 +108,7 @@ impl ClientsOptions {
             every: None,
             limits_keys: false,
             has_probes: false,
+            trace_reads: None,
         }
     }
 
@@ -133,7 +136,9 @@ impl ClientsOptions {
 
     /// Returns true if the clients run until they are stopped.
     pub fn is_endless(&self) -> bool {
-        self.duration == Duration::MAX && self.preset != Some(Preset::YcsbLoad)
+        self.duration == Duration::MAX
+            && self.preset != Some(Preset::YcsbLoad)
+            && self.trace_reads.is_none()
     }
 }
 
@@ -170,6 +175,9 @@ pub struct ClientsReport {
     /// The cache hits and misses of this run. Only a simulated cluster knows them.
     #[serde(flatten)]
     pub cache: Option<CacheReads>,
+    /// The hot keys of simulated clients, if they had any.
+    #[serde(flatten)]
+    pub hot_keys: Option<HotKeys>,
     /// The time until the last request had ended.
     #[serde(rename = "virtual_us")]
     pub took: Duration,
@@ -189,7 +197,8 @@ pub struct ClientsReport {
     /// The most frequent error, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub frequent_error: Option<FrequentError>,
-    /// The error that stopped the run early, because an external store ran out of space.
+    /// The error that stopped the run early, because an external store ran out of space or the
+    /// copy of a trace could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped_by: Option<Diagnostic>,
     /// The results per interval, if [`ClientsOptions::every`] is set.
@@ -345,6 +354,40 @@ pub struct CacheReads {
     /// The values that came from a disk.
     #[serde(rename = "cache_misses")]
     pub misses: u64,
+    /// The `misses` that went into a cache which was not full yet.
+    #[serde(rename = "cache_misses_while_filling")]
+    pub misses_while_filling: u64,
+}
+
+impl CacheReads {
+    /// Returns true if a longer run may have a higher hit rate, whatever the size of the caches.
+    pub fn were_filling(&self) -> bool {
+        2 * self.misses_while_filling > self.misses
+    }
+}
+
+/// The keys that got far more requests than the rest.
+#[derive(Clone, Debug, Serialize)]
+pub struct HotKeys {
+    /// At most three, the hottest first.
+    #[serde(rename = "hot_keys")]
+    pub keys: Vec<HotKey>,
+    /// True if there were too many keys to count each. A share may then be too low, by at most
+    /// 0.0001.
+    #[serde(rename = "hot_keys_estimated")]
+    pub are_estimated: bool,
+}
+
+/// One of the [`HotKeys`].
+#[derive(Clone, Debug, Serialize)]
+pub struct HotKey {
+    /// The key.
+    #[serde(flatten, serialize_with = "fields::key")]
+    pub key: Vec<u8>,
+    /// Its share of the requests, from 0 to 1.
+    pub share: f64,
+    /// Its first replica at the end of the run, unless no node was left.
+    pub primary: Option<String>,
 }
 
 /// A kind of error that clients received.

@@ -6,6 +6,7 @@
 
 use kvsim_core::types::Key;
 
+use super::Trace;
 use super::memory::check_memory;
 use crate::api::workload::{client_key, is_padded_to};
 use crate::api::{ClientsOptions, Error};
@@ -23,6 +24,8 @@ pub(in crate::cluster) struct KeySet {
     pub to_preload: Vec<String>,
     /// The keys that are only read, in byte order.
     pub others: Vec<Vec<u8>>,
+    /// The keys that are read instead of all those.
+    pub trace: Option<Trace>,
 }
 
 impl KeySet {
