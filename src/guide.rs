@@ -56,6 +56,7 @@ sections! {
         updates: "conditional writes and counters",
         transactions: "reads and writes of several keys, all or nothing",
         load: "nodes that get busy: queues, retry storms, YCSB",
+        planning: "sizing a cluster with your own keys and traffic",
         histories: "checking what the clients of a session saw",
         page: "the cluster in the browser; saving a session as a page",
         demo: "writing your own demo",

@@ -302,14 +302,14 @@ fn operate(
         OperatorCommand::ClearData { confirmed: false } => {
             Err(UsageError::NotConfirmed { command: "clear --data" }.into())
         }
-        OperatorCommand::PlanAddNode { name, weight, zone } => {
+        OperatorCommand::PlanAddNode { names, weight, zone } => {
             check_weight(backend, weight)?;
             let cluster = backend.simulator().ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.inspect().plan_add_node(&name, weight, zone.as_ref())?))
+            Ok(Response::Planned(cluster.inspect().plan_joins(&names, weight, zone.as_ref())?))
         }
         OperatorCommand::PlanRemoveNode { names } => {
             let cluster = backend.simulator().ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&names)?))
+            Ok(Response::Planned(cluster.inspect().plan_removals(&names)?))
         }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }

@@ -33,9 +33,9 @@ pub enum Response {
     /// `addnode`, `removenode`, `restart`, `repair` and `clear --data`
     #[serde(skip)]
     Admin(AdminResult),
-    /// `plan`
+    /// `plan`, with at least one step
     #[serde(skip)]
-    Planned(RingPlan),
+    Planned(Vec<RingPlan>),
     /// `balance`
     Balance(BalanceReport),
     /// `sweep`, and the benchmarks and comparisons of real engines
@@ -502,7 +502,7 @@ impl Response {
             Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => {
                 &report.notes
             }
-            Response::Planned(plan) => &plan.change.notes,
+            Response::Planned(steps) => &steps[0].change.notes,
             Response::Admin(AdminResult::Restarted(report)) => &report.notes,
             Response::Faulted(report) => &report.notes,
             Response::Healed(report) => &report.notes,

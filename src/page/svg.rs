@@ -1,5 +1,6 @@
-//! The ring, `explain`, histories, proofs and plots as SVG, for slides and documents.
+//! The ring, `explain`, histories, proofs, bars and plots as SVG, for slides and documents.
 
+pub mod bars;
 mod history;
 mod plots;
 pub(super) mod ring;

@@ -15,8 +15,7 @@ use super::{
 };
 use crate::command::paths::file_name;
 use crate::command::{CommandError, Response};
-use crate::page::svg;
-use crate::session::save::{SaveTarget, SessionExport, not_written};
+use crate::session::save::{Drawing, SaveTarget, SessionExport, not_written};
 
 /// Runs `kvsim demo`: shows or saves the chapters of the built-in tour, or those of the script
 /// file in `options`.
@@ -130,8 +129,11 @@ pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Resul
     let recordings =
         vec![cluster.inspect().recording(&format!("Seed {} of a campaign", cluster.config().seed))];
     let script = Err("a script cannot express the concurrent clients of a seed");
-    let saved =
-        target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;
+    let saved = target.write(SessionExport {
+        recordings,
+        script,
+        drawing: Drawing::of_ring(&cluster, None),
+    })?;
     Printer::standard(OutputFormat::Text, false).answer_as_note(&saved);
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use kvsim_sim::Cluster;
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::history::{self, HistoryFormat, RecordedHistory};
 
@@ -26,7 +27,26 @@ pub struct SessionExport {
     /// The script, or the reason why there is none.
     pub script: Result<SavedScript, &'static str>,
     /// The picture for a .svg file.
+    pub drawing: Drawing,
+}
+
+/// A picture, and what it shows.
+#[derive(Clone)]
+pub struct Drawing {
+    /// Completes the sentence "It shows ..".
+    pub subject: &'static str,
     pub svg: String,
+}
+
+impl Drawing {
+    /// Draws the ring as it is now, perhaps with the position of a key.
+    pub fn of_ring(cluster: &Cluster, key: Option<&[u8]>) -> Drawing {
+        let subject = match key {
+            Some(_) => "the ring, and the key of the last `where` or `ring`",
+            None => "the ring",
+        };
+        Drawing { subject, svg: svg::ring(cluster, key) }
+    }
 }
 
 /// The commands of a session.
@@ -173,15 +193,13 @@ impl SaveTarget {
 
     /// Saves a session atomically. If only the final directory fsync fails, the new file remains.
     pub fn write(&self, export: SessionExport) -> Result<Response, CommandError> {
-        let SessionExport { recordings, script, svg } = export;
+        let SessionExport { recordings, script, drawing } = export;
         match self.format {
             FileFormat::Edn | FileFormat::JsonLines => {
                 Err(not_written(&self.path, "this run has no history", "save it as .html"))
             }
             FileFormat::Picture => {
-                let hint = "It shows the last `addnode`, `removenode`, `where`, `ring`, `explain`, \
-                            `clients` plot or `sweep`.";
-                self.write_text(&svg, hint, vec![])
+                self.write_text(&drawing.svg, &format!("It shows {}.", drawing.subject), vec![])
             }
             FileFormat::Script => {
                 let script =

@@ -45,7 +45,7 @@ use self::replay::{ReplayError, replay};
 pub use self::time_travel::Bookmark;
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
-use super::save::{SaveTarget, SessionExport};
+use super::save::{Drawing, SaveTarget, SessionExport};
 use super::{CtrlC, Session};
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::duration_literal;
@@ -505,14 +505,15 @@ impl Simulation {
 
         let Player { cluster, picture, .. } = scratch.as_ref().unwrap_or(&self.player);
         let recording = cluster.inspect().recording(&self.title);
-        let svg = match picture {
-            Picture::Ring(key) => svg::ring(cluster, key.as_deref()),
-            Picture::Movement => {
-                svg::last_movement(&recording).unwrap_or_else(|| svg::ring(cluster, None))
-            }
-            Picture::Svg(svg) => svg.clone(),
+        let drawing = match picture {
+            Picture::Ring(key) => Drawing::of_ring(cluster, key.as_deref()),
+            Picture::Movement => match svg::last_movement(&recording) {
+                Some(svg) => Drawing { subject: "the keys that the last ring change moved", svg },
+                None => Drawing::of_ring(cluster, None),
+            },
+            Picture::Drawn(drawing) => drawing.clone(),
         };
-        Ok(SessionExport { recordings: vec![recording], script: Ok(script::write(self)), svg })
+        Ok(SessionExport { recordings: vec![recording], script: Ok(script::write(self)), drawing })
     }
 
     /// Returns false if nothing may be written to the data directory any more.

@@ -46,6 +46,7 @@ mod inspect;
 mod interrupt;
 mod lifecycle;
 pub mod observers;
+mod plan;
 mod preload;
 mod recording;
 mod replies;

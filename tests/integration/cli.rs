@@ -27,6 +27,7 @@ mod mechanisms;
 mod old_directories;
 mod partitions;
 mod pipes;
+mod planning;
 mod platforms;
 mod privacy;
 mod prompt;

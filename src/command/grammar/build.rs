@@ -67,7 +67,7 @@ pub(super) fn kill(args: &mut Args) -> Result<Command, UsageError> {
     }
 }
 
-/// `plan addnode NAME` or `plan removenode NAME..`
+/// `plan addnode NAME..` or `plan removenode NAME..`
 pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
     let is_addnode = args.text()? == "addnode";
     let names = args.texts();
@@ -79,12 +79,8 @@ pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
         return Ok(Command::Operator(OperatorCommand::PlanRemoveNode { names }));
     }
 
-    // The specification requires one name, and allows more only for the sake of `removenode`.
-    if let Some(extra) = names.get(1) {
-        return Err(args.extra(extra.clone().into(), []));
-    }
     Ok(Command::Operator(OperatorCommand::PlanAddNode {
-        name: names[0].clone(),
+        names,
         weight: args.weight(),
         zone: args.zone(),
     }))

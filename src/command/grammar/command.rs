@@ -181,8 +181,8 @@ pub enum OperatorCommand {
     /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from
     /// the survivors.
     RemoveNode { names: Vec<String>, force: bool },
-    /// `plan addnode ID [--weight W] [--zone Z]`
-    PlanAddNode { name: String, weight: f64, zone: Option<Zone> },
+    /// `plan addnode ID .. [--weight W] [--zone Z]`
+    PlanAddNode { names: Vec<String>, weight: f64, zone: Option<Zone> },
     /// `plan removenode ID ..`
     PlanRemoveNode { names: Vec<String> },
     /// `repair`

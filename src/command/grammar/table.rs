@@ -297,7 +297,8 @@ pub static SPECS: &[Spec] = &[
             "Shows what adding or removing a node would move, without changing anything. A node's \
              status is joining, leaving, down or valid (it is up and stays). The columns \
              \"ring now\" and \"ring after\" give the share of the ring for which it is the \
-             primary, and \"would hold\" the share of the keys of which it would hold a copy.",
+             primary, and \"would hold\" the share of the keys of which it would hold a copy. \
+             Several nodes get a row for each step instead, and a total.",
         )
         .example("fill 100; plan addnode node4")
         .build(build::plan),
@@ -830,7 +831,7 @@ pub static SPECS: &[Spec] = &[
             "Saves the session in the format that the extension selects: `.html` for a replay \
              page, `.kvsim` for a script, and `.edn` or `.jsonl` for the history of what the \
              clients saw. `.svg` saves a picture of the last `addnode`, `removenode`, `where`, \
-             `ring`, `explain` or plot.",
+             `ring`, `show`, `balance`, `plan`, `explain` or plot.",
         )
         .example("put apple red; save apple.html")
         .build(|args| {

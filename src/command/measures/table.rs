@@ -255,6 +255,12 @@ pub static MEASURES: &[Measure] = &[
         "The commits with an intent and a dead coordinator.",
         orphaned_commits,
     ),
+    total(
+        "moved",
+        "moved copies",
+        "The copies that all completed joins and removals moved.",
+        |run| run.cluster.inspect().reactions().copies_moved.map(|copies| copies as f64),
+    ),
 ];
 
 type Text = &'static str;

@@ -129,7 +129,7 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Admin(result) => admin_result(result, base),
-        Response::Planned(plan) => ring_plan(plan),
+        Response::Planned(steps) => planned(steps),
         Response::Explained { operation, key, put, explanation, failure, .. } => {
             explained(*operation, key, put, explanation, failure.as_ref())
         }
@@ -549,6 +549,17 @@ fn loaded(load: &LoadReport, base: TimeBase) -> Value {
     merge([with_time_base(derived(load), base), json!({ "done": true })])
 }
 
+fn planned(steps: &[RingPlan]) -> Value {
+    if let [plan] = steps {
+        return ring_plan(plan);
+    }
+    json!({
+        "steps": list(steps, ring_plan),
+        "copied": saturating_sum(steps.iter().map(|step| step.change.copied)),
+        "bytes": saturating_sum(steps.iter().map(RingPlan::bytes)),
+    })
+}
+
 fn ring_plan(plan: &RingPlan) -> Value {
     let balance =
         |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
@@ -561,6 +572,7 @@ fn ring_plan(plan: &RingPlan) -> Value {
         "busiest_receiver": traffic(plan.busiest_receiver()),
         "balance_before": balance(plan.balance_before),
         "balance_after": balance(plan.balance_after),
+        "fullest_after": plan.fullest_after,
     });
     merge([
         json!({ "change": if plan.joins { "addnode" } else { "removenode" } }),

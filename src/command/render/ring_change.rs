@@ -31,6 +31,9 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
         out.lead(&headline);
         transfers(out, &report.pairs, "copy");
     }
+    if report.had_bandwidth {
+        out.line(&format!("It took {}.", timespan(report.took.into())));
+    }
     warn_of_critical_zones(out, report);
 }
 
@@ -45,9 +48,51 @@ fn lost_keys(out: &mut TextWriter, report: &RingChangeReport) {
     out.error(&format!("Lost the newest version of {}: {}.", counted(count, "key"), list(&names)));
 }
 
+pub(super) fn planned(out: &mut TextWriter, steps: &[RingPlan]) {
+    match steps {
+        [plan] => one_step(out, plan),
+        _ => several_steps(out, steps),
+    }
+}
+
+/// Shows a row for each step, and their total.
+fn several_steps(out: &mut TextWriter, steps: &[RingPlan]) {
+    let mut rows = Vec::new();
+    for step in steps {
+        let command = if step.joins { "addnode" } else { "removenode" };
+        let force = if step.is_forced { " --force" } else { "" };
+        let (_spread, load) = step.balance_after;
+        rows.push([
+            format!("{command} {}{force}", step.change.nodes.join(" ")),
+            step.zones.join(", "),
+            grouped(step.change.copied),
+            bytes(step.bytes()),
+            step.fullest_after.as_ref().map_or("-".to_owned(), |node| format!("{node} {load:.2}")),
+        ]);
+    }
+    let copies = grouped(saturating_sum(steps.iter().map(|step| step.change.copied)));
+    let size = bytes(saturating_sum(steps.iter().map(RingPlan::bytes)));
+    rows.push(["total".to_owned(), String::new(), copies, size, String::new()]);
+
+    let zone = if steps.iter().any(|step| !step.zones.is_empty()) { "zone" } else { "" };
+    let left_aligned_columns = 2;
+    let header = ["step", zone, "copies moved", "bytes", "fullest afterwards"];
+    out.table(header, left_aligned_columns, rows);
+    if steps[0].change.copies > 0 {
+        let (_spread, now) = steps[0].balance_before;
+        out.line(&format!("The fullest node now has {now:.2} times its fair share."));
+    }
+
+    for step in steps.iter().filter(|step| !step.change.critical_zones.is_empty()) {
+        let when = format!("the step for {}", list(&step.change.nodes));
+        out.line(&format!("warning: {}", zone_risk(&when, &step.change)));
+    }
+    out.dim("Nothing was changed. To do it, type these steps in this order.");
+}
+
 /// Shows each member's share of the ring before and after, and the share of the keys that it would
 /// hold. Then shows the data that would move.
-pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
+fn one_step(out: &mut TextWriter, plan: &RingPlan) {
     let rows = plan.members.iter().map(|member| {
         let after = if member.status == PlannedStatus::Leaving { 0.0 } else { member.pending };
         [
@@ -91,11 +136,12 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
 
 /// Returns the warning about a completed or planned change that defeats the zones.
 pub(super) fn zone_warning(report: &RingChangeReport) -> Option<String> {
-    if report.critical_zones.is_empty() {
-        return None;
-    }
+    if report.critical_zones.is_empty() { None } else { Some(zone_risk("this change", report)) }
+}
+
+fn zone_risk(change: &str, report: &RingChangeReport) -> String {
     let zones = report.critical_zones.join(" or ");
-    Some(format!("after this change, losing zone {zones} would leave keys without a quorum"))
+    format!("after {change}, losing zone {zones} would leave keys without a quorum")
 }
 
 fn warn_of_critical_zones(out: &mut TextWriter, report: &RingChangeReport) {

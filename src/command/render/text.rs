@@ -105,7 +105,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Log(report) => storage::log(out, report),
         Response::Cache(report) => storage::cache(out, report),
         Response::Members(report) => membership::members(out, report),
-        Response::Planned(plan) => ring_change::planned(out, plan),
+        Response::Planned(steps) => ring_change::planned(out, steps),
         Response::Explained { operation, key, put, explanation, failure, verbose } => {
             let failure = failure.as_ref();
             explain::explained(out, *operation, key, put.as_deref(), explanation, failure, *verbose)

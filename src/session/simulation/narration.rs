@@ -11,6 +11,7 @@ use kvsim_sim::cluster::Cluster;
 use crate::command::render::{TextStyle, clients_with_plots, sweep, text};
 use crate::command::{CommandResult, Response, escape};
 use crate::page::{self, svg};
+use crate::session::save::Drawing;
 
 /// The events that show the result of one command.
 #[derive(Clone, Default)]
@@ -27,8 +28,8 @@ pub enum Picture {
     Ring(Option<Vec<u8>>),
     /// The last join or removal.
     Movement,
-    /// A finished drawing: the diagram of an `explain`, or the plots of `clients`.
-    Svg(String),
+    /// A finished drawing, such as the diagram of an `explain`.
+    Drawn(Drawing),
 }
 
 impl Narration {
@@ -90,26 +91,38 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
 
 /// Returns the picture that illustrates a response, if there is one.
 fn picture(response: &Response) -> Option<Picture> {
+    let drawn = |subject, svg| Picture::Drawn(Drawing { subject, svg });
     Some(match response {
+        Response::Show(stats) => drawn("the bars of the last `show`", svg::bars::copies(stats)),
+        Response::Balance(report) => {
+            drawn("the bars of the last `balance`", svg::bars::balance(report))
+        }
+        Response::Planned(steps) => {
+            drawn("each node's copies before and after the last `plan`", svg::bars::plan(steps))
+        }
         Response::Ring { key, .. } => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
         Response::Where { key, .. } => Picture::Ring(Some(key.clone())),
         Response::Admin(AdminResult::Added(_) | AdminResult::Removed(_)) => Picture::Movement,
         Response::Explained { operation, key, put, explanation, .. } => {
-            Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
+            let svg = svg::explanation(operation.name(), key, put.as_deref(), explanation);
+            drawn("the messages of the last `explain`", svg)
         }
         Response::Swept(report) => {
             let findings = sweep::saved_findings(report);
             if findings.plots.is_empty() {
                 return None;
             }
-            Picture::Svg(svg::findings(&report.command, &findings))
+            drawn("the plot of the last `sweep`", svg::findings(&report.command, &findings))
         }
         Response::ClientsEnded(report) => {
             let (_, plots) = clients_with_plots(report, TextStyle::default());
             if plots.is_empty() {
                 return None;
             }
-            Picture::Svg(svg::plots("The clients over time", &plots, &[]))
+            drawn(
+                "the plots of the last `clients --every`",
+                svg::plots("The clients over time", &plots, &[]),
+            )
         }
         _ => return None,
     })

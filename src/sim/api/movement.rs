@@ -511,6 +511,8 @@ impl RingPlan {
         let shares_before = primary_shares(topology.ring());
         let shares_after = primary_shares(&new_ring);
         let replica_shares_after = shares(&new_ring, ALL_REPLICAS);
+        let copies_before = copies_by_node(&stored.keys, topology.ring(), ALL_REPLICAS);
+        let copies_after = copies_by_node(&stored.keys, &new_ring, ALL_REPLICAS);
         let mut members = Vec::new();
         for member in &all_members {
             let status = if !before.contains(member) {
@@ -531,6 +533,8 @@ impl RingPlan {
                     .get(&member.id)
                     .copied()
                     .unwrap_or_default(),
+                copies: copies_before.get(&member.id).copied().unwrap_or_default(),
+                pending_copies: copies_after.get(&member.id).copied().unwrap_or_default(),
             });
         }
         members.sort_by(|one, other| one.id.cmp(&other.id));
@@ -564,8 +568,18 @@ impl RingPlan {
             });
             balance(loads, topology.record().replicas.into())
         };
-        let copies_after = copies_by_node(&stored.keys, &new_ring, ALL_REPLICAS);
+        let fair_shares = fair_shares_of_members(&after, topology.record().replicas.into());
+        let loads = after.iter().zip(fair_shares).filter_map(|(member, share)| {
+            let is_counted = is_up(member.id) || !before.contains(member);
+            let copies = copies_after.get(&member.id).filter(|_| is_counted)?;
+            Some((member, *copies as f64 / share))
+        });
+        let fullest = loads.max_by(|(_, one), (_, other)| one.total_cmp(other));
+        let is_zoned = has_zones(before) || has_zones(&after);
+        let zones: BTreeSet<_> = tracker.members.iter().map(|it| it.zone.to_string()).collect();
         Ok(RingPlan {
+            zones: if is_zoned { zones.into_iter().collect() } else { Vec::new() },
+            fullest_after: fullest.map(|(member, _)| member.name.to_string()),
             joins,
             is_forced: matches!(change, Change::ForceRemove(_)),
             change: report,

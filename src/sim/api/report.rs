@@ -293,6 +293,8 @@ pub struct RingChangeReport {
     pub notes: Vec<String>,
     /// The duration of the change.
     pub took: std::time::Duration,
+    /// True if the nodes had a bandwidth, without which `took` says little about real machines.
+    pub had_bandwidth: bool,
 }
 
 impl RingChangeReport {
@@ -414,6 +416,8 @@ pub struct RingPlan {
     pub joins: bool,
     /// True if the leaving nodes are down, so that the change needs `--force`.
     pub is_forced: bool,
+    /// The zones of the nodes that join or leave; empty if the cluster has no zones.
+    pub zones: Vec<String>,
     /// The predicted report, with the current epoch. Lost keys are not predicted.
     pub change: RingChangeReport,
     /// The members before or after the change, sorted by name.
@@ -422,6 +426,8 @@ pub struct RingPlan {
     pub balance_before: (f64, f64),
     /// The same statistics for the new ring.
     pub balance_after: (f64, f64),
+    /// The node that would have the most copies for its fair share, if there are any.
+    pub fullest_after: Option<String>,
 }
 
 /// The data that one node would send or receive in a planned change.
@@ -448,6 +454,10 @@ pub struct PlannedMember {
     pub pending: f64,
     /// The share of the hash space that it replicates in the new ring, from 0 to 1.
     pub pending_effective: f64,
+    /// The copies that the current ring gives it.
+    pub copies: u64,
+    /// The copies that the new ring gives it.
+    pub pending_copies: u64,
 }
 
 named_enum! {

@@ -17,7 +17,7 @@ use super::report::{
 };
 
 /// A `replica_count` that includes every replica of a key.
-pub(super) const ALL_REPLICAS: usize = usize::MAX;
+pub(crate) const ALL_REPLICAS: usize = usize::MAX;
 
 /// The keys on the nodes that are up.
 #[derive(Debug, Default)]

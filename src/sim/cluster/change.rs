@@ -559,6 +559,7 @@ pub(super) fn move_report(
         });
     }
     let mut report = tracker.report(&world.topology, pairs, lost, world.now.since(started));
+    report.had_bandwidth = world.config.capacity.is_some_and(|it| it.bandwidth.is_some());
     report.notes.extend(world.dir.directory.take_notes());
     report
 }

@@ -9,7 +9,6 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
 use kvsim_core::protocol::agent::Agent;
-use kvsim_core::protocol::ring_change::Change;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::ring::{Zone, has_zones};
 use kvsim_core::storage::record::{Record, RecordBody};
@@ -18,12 +17,11 @@ use kvsim_core::storage::wal::{WalFollower, WalProgress};
 use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Key, Level, NodeId, Value};
 
-use super::admin::validate::{joiner, removal};
 use super::change::ChangeLog;
 use super::change::progress::no_leader_reason;
 use super::observers::{Observer, Observers};
 use super::replies::Replies;
-use super::{EventKind, WorkloadState, availability};
+use super::{EventKind, WorkloadState, availability, plan};
 use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
 use crate::api::recording::{Recording, TrafficSecond};
 use crate::api::summary::{copies_by_node, down_note, outage_note};
@@ -189,6 +187,7 @@ impl<'a> Inspector<'a> {
             false_deaths: detection.false_deaths,
             failover: leadership.failover_took,
             ring_change: leadership.change_took,
+            copies_moved: leadership.copies_moved,
         }
     }
 
@@ -361,22 +360,20 @@ impl<'a> Inspector<'a> {
         Ok(BalanceReport { notes, ..report })
     }
 
-    /// Does a dry run of `Cluster::add_node`, with the same errors. It reads the values that would
-    /// move. O(keys).
-    pub fn plan_add_node(
+    /// Does a dry run of `Cluster::add_node` for each name in turn, with the same errors. It reads
+    /// the values that would move. O(keys) for each step.
+    pub fn plan_joins(
         &self,
-        name: &str,
+        names: &[impl AsRef<str>],
         weight: f64,
         zone: Option<&Zone>,
-    ) -> Result<RingPlan, Error> {
-        let member = joiner(self.world, self.changes, name, weight, zone)?;
-        plan(self.world, &Change::Add(member))
+    ) -> Result<Vec<RingPlan>, Error> {
+        plan::joins(self.world, self.changes, names, weight, zone)
     }
 
-    /// Does a dry run of [`force_remove_nodes`](super::Cluster::force_remove_nodes).
-    pub fn plan_remove_nodes(&self, names: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
-        let (_, change) = removal(self.world, self.changes, names, true)?;
-        plan(self.world, &change)
+    /// Does a dry run of removing nodes: first by force those that are down, then each other one.
+    pub fn plan_removals(&self, names: &[impl AsRef<str>]) -> Result<Vec<RingPlan>, Error> {
+        plan::removals(self.world, self.changes, names)
     }
 
     /// Returns the state of a node's WAL, with its last `limit` writes. With `all`, internal
@@ -727,14 +724,4 @@ fn find_observer<'a>(world: &'a World, name: &str) -> Result<(NodeId, &'a Agent)
 fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
     let leader = agent.leader().map(|leader| world.hosts.name(leader));
     LeaderView { node: world.hosts.name(id), leader, term: agent.election().term() }
-}
-
-/// Computes the data that `change` would move, without changing anything.
-fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
-    let is_up = |node| !world.hosts.is_down(node);
-    let value_of = |node, key: &Key| {
-        world.check_interrupt()?;
-        world.hosts.stored_value(node, key)
-    };
-    RingPlan::new(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

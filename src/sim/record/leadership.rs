@@ -18,6 +18,8 @@ pub(crate) struct Leadership {
     pub failover_took: Option<Duration>,
     /// The duration of the last join or removal, if it has completed.
     pub change_took: Option<Duration>,
+    /// The copies that all completed joins and removals have moved, if there were any.
+    pub copies_moved: Option<u64>,
 }
 
 impl Sink for Leadership {
@@ -38,7 +40,10 @@ impl Sink for Leadership {
             {
                 self.change_took = None
             }
-            Observation::Moved { report, .. } => self.change_took = Some(report.took.into()),
+            Observation::Moved { report, .. } => {
+                self.change_took = Some(report.took.into());
+                *self.copies_moved.get_or_insert(0) += report.copied;
+            }
             _ => {}
         }
     }

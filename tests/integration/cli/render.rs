@@ -161,6 +161,7 @@ fn ring_change() -> RingChangeReport {
         lost: vec![],
         notes: vec!["2 copies a key, 3 wanted".to_owned()],
         took: Duration::from_millis(81).into(),
+        had_bandwidth: false,
     }
 }
 

@@ -396,21 +396,15 @@ fn batch_removal_rejects_invalid_node_sets() {
     names.push("node3".to_owned());
     let error = cluster.force_remove_nodes(&names).unwrap_err();
     assert!(error.to_string().contains("node3 is up"), "{error}");
-    assert!(
-        cluster
-            .inspect()
-            .plan_remove_nodes(&names)
-            .unwrap_err()
-            .to_string()
-            .contains("node3 is up")
-    );
+    let steps = cluster.inspect().plan_removals(&names).unwrap();
+    assert_eq!(steps.iter().map(|step| step.is_forced).collect::<Vec<_>>(), [true, false]);
     assert_eq!(code(cluster.force_remove_nodes(&["node1", "node9"])), "KV-E133");
 
     names.extend(["node4".to_owned()]);
     cluster.kill("node3").unwrap();
     cluster.kill("node4").unwrap();
     assert_eq!(code(cluster.force_remove_nodes(&names)), "KV-E136");
-    assert_eq!(cluster.inspect().plan_remove_nodes(&names).unwrap_err().code(), "KV-E136");
+    assert_eq!(cluster.inspect().plan_removals(&names).unwrap_err().code(), "KV-E136");
 
     cluster.restart("node3").unwrap();
     assert_eq!(code(cluster.force_remove_nodes(&names)), "KV-E136");
@@ -427,7 +421,7 @@ fn plan_matches_forced_removal() {
     let mut cluster = cluster_of(6, with_replicas(3, 8));
     fill(&mut cluster, 100);
     let names = killed(&mut cluster, &[2, 5]);
-    let plan = cluster.inspect().plan_remove_nodes(&names).unwrap();
+    let plan = cluster.inspect().plan_removals(&names).unwrap().remove(0);
     assert!(plan.is_forced);
     assert!(!plan.joins);
 

@@ -21,11 +21,11 @@ fn plan_predicts_change_without_side_effects() {
     fill(&mut cluster, 500);
     let (hash, now) = (cluster.inspect().event_hash(), cluster.now());
 
-    let joining = cluster.inspect().plan_add_node("node5", 2.0, None).unwrap();
+    let joining = cluster.inspect().plan_joins(&["node5"], 2.0, None).unwrap().remove(0);
     assert_eq!((cluster.inspect().event_hash(), cluster.now()), (hash, now));
 
     let added = cluster.add_node("node5", 2.0).unwrap();
-    let leaving = cluster.inspect().plan_remove_nodes(&["node2"]).unwrap();
+    let leaving = cluster.inspect().plan_removals(&["node2"]).unwrap().remove(0);
     let removed = cluster.remove_node("node2").unwrap();
 
     for (plan, done) in [(&joining, &added), (&leaving, &removed)] {
@@ -69,7 +69,7 @@ fn planned_transfers_match_actual_join() {
         }
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
 
-        let plan = cluster.inspect().plan_add_node("joiner", weight, None).unwrap();
+        let plan = cluster.inspect().plan_joins(&["joiner"], weight, None).unwrap().remove(0);
         let added = cluster.add_node("joiner", weight).unwrap();
         let told = |report: &kvsim::simulator::RingChangeReport| format!("{:?}", report.pairs);
         assert_eq!(told(&plan.change), told(&added), "seed {seed}");
@@ -122,7 +122,7 @@ fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
 
-    let plan = cluster.inspect().plan_add_node("node0", 1.0, None).unwrap();
+    let plan = cluster.inspect().plan_joins(&["node0"], 1.0, None).unwrap().remove(0);
     let told: Vec<(&str, &str)> =
         plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
     assert_eq!(
@@ -137,7 +137,7 @@ fn plan_lists_shares_before_and_after() {
     assert!(plan.members[0].ring == 0.0);
     assert!(plan.members[0].pending > 0.0);
 
-    let plan = cluster.inspect().plan_remove_nodes(&["node3"]).unwrap();
+    let plan = cluster.inspect().plan_removals(&["node3"]).unwrap().remove(0);
     assert_eq!((plan.members[2].status.name(), plan.members[2].pending), ("leaving", 0.0));
 }
 
@@ -145,13 +145,13 @@ fn plan_lists_shares_before_and_after() {
 fn plan_rejects_invalid_changes() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put("apple", "1", &PLAIN).unwrap();
-    assert_eq!(cluster.inspect().plan_add_node("NODE1", 1.0, None).unwrap_err().code(), "KV-E134");
-    assert_eq!(cluster.inspect().plan_add_node("../x", 1.0, None).unwrap_err().code(), "KV-E132");
-    assert_eq!(cluster.inspect().plan_remove_nodes(&["node9"]).unwrap_err().code(), "KV-E133");
-    assert_eq!(cluster.inspect().plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E302");
+    assert_eq!(cluster.inspect().plan_joins(&["NODE1"], 1.0, None).unwrap_err().code(), "KV-E134");
+    assert_eq!(cluster.inspect().plan_joins(&["../x"], 1.0, None).unwrap_err().code(), "KV-E132");
+    assert_eq!(cluster.inspect().plan_removals(&["node9"]).unwrap_err().code(), "KV-E133");
+    assert_eq!(cluster.inspect().plan_removals(&["node1"]).unwrap_err().code(), "KV-E302");
     cluster.start_add_node("node2", 1.0).unwrap();
-    assert_eq!(cluster.inspect().plan_add_node("node3", 1.0, None).unwrap_err().code(), "KV-E301");
-    assert_eq!(cluster.inspect().plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.inspect().plan_joins(&["node3"], 1.0, None).unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.inspect().plan_removals(&["node1"]).unwrap_err().code(), "KV-E301");
 }
 
 #[test]

@@ -103,6 +103,8 @@ pub struct Reactions {
     pub failover: Option<Duration>,
     /// The duration of the last join or removal.
     pub ring_change: Option<Duration>,
+    /// The copies that all completed joins and removals have moved.
+    pub copies_moved: Option<u64>,
 }
 
 /// An acknowledged write that reads do not return, because another has a later timestamp.

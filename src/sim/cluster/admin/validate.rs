@@ -37,7 +37,7 @@ pub(in crate::cluster) fn joiner(
 
 /// Returns the named nodes and the change that removes them, or the reason why they cannot leave
 /// now.
-pub(in crate::cluster) fn removal(
+pub(super) fn removal(
     world: &World,
     changes: &ChangeLog,
     names: &[impl AsRef<str>],
