@@ -11,6 +11,9 @@ use crate::watcher::Watch;
 use crate::watcher::convergence;
 use crate::watcher::probes::Probe;
 
+/// More than the restores that a run can have left. A leader that never stops is then judged.
+const MAX_READS: usize = 10;
+
 impl SeedRun<'_> {
     /// Lets the mechanism do its work once, and checks the replicas.
     pub(super) fn rely_on(&mut self, only: Mechanism) -> RunResult {
@@ -27,7 +30,7 @@ impl SeedRun<'_> {
         let (invariant, work, probe) = match only {
             Mechanism::Hints => (Invariant::Hint2, "all hints", Probe::HintsAlone),
             Mechanism::ReadRepair => {
-                self.read_every_key()?;
+                self.read_within_one_epoch()?;
                 (Invariant::Rep3, "a read", Probe::ReadRepairAlone)
             }
             Mechanism::Repair => {
@@ -60,6 +63,19 @@ impl SeedRun<'_> {
 
         if had_work {
             self.outcome.probes.insert(probe, 1);
+        }
+        Ok(())
+    }
+
+    /// Reads every key, and again if the epoch rose meanwhile, as it does when a restore begins. A
+    /// replica refuses a repair of an older epoch, and a get that has answered does not resend it.
+    fn read_within_one_epoch(&mut self) -> RunResult {
+        for _ in 0..MAX_READS {
+            let epoch = self.cluster.world_view().topology.epoch();
+            self.read_every_key()?;
+            if self.cluster.world_view().topology.epoch() == epoch {
+                break;
+            }
         }
         Ok(())
     }
