@@ -118,9 +118,11 @@ impl SeedRun<'_> {
             let percent = pick(&mut load.rng, &[60, 80]);
             load.gap = self.gap_at(&load, percent);
             self.say(format!(
-                "nodes now serve {CAPACITY} requests per second, and get up to {percent} % of that"
+                "the smallest node now serves {CAPACITY} requests per second, and gets up to \
+                 {percent} % of that"
             ));
-            self.cluster.rig().set_capacity(Capacity::new(CAPACITY));
+            let capacity = Capacity::new((CAPACITY as f64 / self.smallest_weight()).ceil() as u64);
+            self.cluster.rig().set_capacity(capacity);
             self.outcome.probes.insert(Probe::LoadNearCapacity, 1);
         } else {
             let puts = load.rng.below(2);
@@ -146,6 +148,14 @@ impl SeedRun<'_> {
             "a request every {gap} us: {puts} in 4 put other keys, and the rest get a hot key"
         ));
         load
+    }
+
+    /// Returns the weight of the smallest member, by which its capacity is scaled.
+    fn smallest_weight(&self) -> f64 {
+        let world = self.cluster.world_view();
+        let ring = world.topology.record();
+        let fewest = ring.members.iter().map(|member| member.vnodes).min().unwrap_or(ring.vnodes);
+        f64::from(fewest) / f64::from(ring.vnodes)
     }
 
     /// Returns the gap at which the busiest node works for at most this `percent` of the time.
