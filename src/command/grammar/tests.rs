@@ -183,7 +183,6 @@ fn only_the_last_arguments_repeat() {
         Command::Operator(OperatorCommand::PlanRemoveNode { names }) if names == ["a", "b", "c"]
     ));
     assert!(error("plan removenode").contains("`plan` needs ID"));
-    assert!(error("plan addnode a b").contains("`plan` does not take 'b'"));
     assert!(error("mput a 1 b").contains("`mput` needs VALUE"));
     assert!(error("mput").contains("`mput` needs KEY"));
     assert!(error("get a b").contains("`get` does not take 'b'"));

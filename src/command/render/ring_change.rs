@@ -87,7 +87,7 @@ fn several_steps(out: &mut TextWriter, steps: &[RingPlan]) {
         let when = format!("the step for {}", list(&step.change.nodes));
         out.line(&format!("warning: {}", zone_risk(&when, &step.change)));
     }
-    out.dim("Nothing was changed. To do it, type these steps in this order.");
+    out.dim("Nothing was changed. To do it, type these steps in order, with the same flags.");
 }
 
 /// Shows each member's share of the ring before and after, and the share of the keys that it would

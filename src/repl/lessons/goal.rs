@@ -195,10 +195,11 @@ impl Measure {
     /// Parses a measure whose value is a number. Also returns the name of the quantity.
     fn parse_number(words: &[&str]) -> Option<(Measure, String)> {
         let (measure, subject) = match *words {
+            // In a goal this is a percentage. The measure of sweeps with that name is a count.
+            ["moved"] => (Measure::Moved, "copies moved"),
             [name] if let Some(measure) = measures::find(name) => {
                 (Measure::Listed(measure), measure.label)
             }
-            ["moved"] => (Measure::Moved, "copies moved"),
             ["declared", name, "dead"] => {
                 let subject = format!("nodes that believe {name} dead");
                 return Some((Measure::DeclaredDead(name.to_owned()), subject));

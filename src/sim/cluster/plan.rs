@@ -1,6 +1,7 @@
 //! Dry runs of joins and removals. A ring changes by one step at a time, so each step is planned on
 //! the ring that the steps before it would leave.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use kvsim_core::node;
@@ -11,7 +12,7 @@ use kvsim_core::types::{Key, NodeId};
 
 use super::admin::validate::joiner;
 use super::change::ChangeLog;
-use crate::api::summary::{ALL_REPLICAS, copies_by_node};
+use crate::api::summary::{ALL_REPLICAS, copies_by_node, down_note};
 use crate::api::{Error, RingPlan, StoredKeys};
 use crate::world::World;
 
@@ -36,7 +37,7 @@ pub(super) fn joins(
         let member = node::joiner(&planner.topology, name, weight, zone);
         planner.add_step(Change::Add(member.map_err(|why| world.hosts.rejected(why))?))?;
     }
-    Ok(planner.steps)
+    Ok(planner.finish())
 }
 
 pub(super) fn removals(
@@ -63,7 +64,7 @@ pub(super) fn removals(
         let change = node::removal(&planner.topology, &leavers, true, &health, keys);
         planner.add_step(change.map_err(|why| world.hosts.rejected(why))?)?;
     }
-    Ok(planner.steps)
+    Ok(planner.finish())
 }
 
 struct Planner<'a> {
@@ -72,12 +73,38 @@ struct Planner<'a> {
     /// The ring after the `steps`.
     topology: Topology,
     steps: Vec<RingPlan>,
+    /// The copies of the `steps` that their donors lack, because they have missed a write.
+    missing_copies: u64,
 }
 
 impl<'a> Planner<'a> {
     fn new(world: &'a World) -> Result<Planner<'a>, Error> {
         let topology = Topology::new(world.topology.record().clone());
-        Ok(Planner { world, stored: world.scan_keys()?, topology, steps: Vec::new() })
+        let stored = world.scan_keys()?;
+        Ok(Planner { world, stored, topology, steps: Vec::new(), missing_copies: 0 })
+    }
+
+    /// Returns the steps. The first one has the notes on how the real change may differ.
+    fn finish(mut self) -> Vec<RingPlan> {
+        let hosts = &self.world.hosts;
+        let staying = self.topology.record().members.iter();
+        let down: Vec<String> = staying
+            .filter(|member| hosts.contains(member.id) && hosts.is_down(member.id))
+            .map(|member| member.name.to_string())
+            .collect();
+        let effect = "the change may be refused, or take its data from other nodes";
+        let mut notes = down_note(&down, effect, effect);
+        if self.missing_copies > 0 {
+            notes.push(format!(
+                "the senders lack {} of these copies, so fewer may move; `repair` brings them",
+                self.missing_copies
+            ));
+        }
+
+        if let Some(first) = self.steps.first_mut() {
+            first.change.notes.append(&mut notes);
+        }
+        self.steps
     }
 
     fn add_step(&mut self, change: Change) -> Result<(), Error> {
@@ -85,17 +112,23 @@ impl<'a> Planner<'a> {
         world.check_interrupt()?;
         // A node that has only joined in the plan would be up.
         let is_up = |node| !world.hosts.contains(node) || !world.hosts.is_down(node);
+        let missing = Cell::new(0);
         let value_of = |donor: NodeId, key: &Key| {
             world.check_interrupt()?;
             // The donor may get its own copy only in an earlier step.
             let replicas = world.topology.replicas(key.token());
-            let holder = match replicas.as_slice().iter().find(|node| is_up(**node)) {
-                Some(other) if !replicas.contains(donor) => *other,
-                _ => donor,
-            };
-            world.hosts.stored_value(holder, key)
+            if replicas.contains(donor) {
+                if let Some(value) = world.hosts.stored_value(donor, key)? {
+                    return Ok(Some(value));
+                }
+                missing.set(missing.get() + 1);
+            }
+            let holders = replicas.as_slice().iter().filter(|node| is_up(**node));
+            let mut values = holders.map(|holder| world.hosts.stored_value(*holder, key));
+            values.find_map(Result::transpose).transpose()
         };
         self.steps.push(RingPlan::new(&self.topology, &change, &self.stored, &is_up, &value_of)?);
+        self.missing_copies += missing.get();
 
         let mut record = self.topology.record().clone();
         match change {

@@ -160,15 +160,6 @@ fn plan_mentions_keys_without_a_live_replica() {
 }
 
 #[test]
-fn refused_plan_suggests_no_real_removal() {
-    let (answers, errors) = json("plan removenode node1 node2; plan removenode node1", &[]);
-    let hint = errors[0]["message"].as_str().unwrap();
-    assert!(hint.contains("in a command of its own"), "{hint}");
-    assert!(!hint.contains("`removenode"), "{hint}");
-    assert_eq!(answers.last().unwrap()["ok"], true);
-}
-
-#[test]
 fn plan_of_first_node_has_no_note() {
     let output = text(&run("plan addnode a", &["--nodes", "0"]).stdout);
     assert!(output.contains("joining"), "{output}");

@@ -31,7 +31,8 @@ fn measure_without_data_is_empty() {
     let (cluster, _) = after("clock");
     for measure in MEASURES.iter().filter(|measure| measure.role != Role::Goal) {
         let value = measure.value(&Reading::of_whole_run(&cluster));
-        let is_total = measure.unit == Unit::Count && measure.name != "lost_updates";
+        let is_total =
+            measure.unit == Unit::Count && !["lost_updates", "moved"].contains(&measure.name);
         assert_eq!(value.is_some(), is_total || measure.name == "largest_share", "{measure:?}");
     }
     assert_eq!(measure("hit_rate", "clients --mix 0/100; advance 1s"), None);

@@ -128,3 +128,19 @@ fn save_draws_the_last_picture_and_says_which() {
         assert!(svg.contains(drawn) && !svg.contains("NaN"), "{command}: {svg}");
     }
 }
+
+#[test]
+fn plan_says_why_the_change_may_differ() {
+    let missed = "kill node1; fill 200; restart node1";
+    let flags = ["--hints", "off", "--repair", "off"];
+    let plan = |before: &str| run(&format!("{before}; plan addnode x y"), &flags);
+    let total = |before: &str| {
+        let output = text(&plan(before).stdout);
+        output.lines().find(|line| line.contains("total")).map(str::to_owned).unwrap()
+    };
+
+    assert!(text(&plan(missed).stdout).contains("the senders lack"));
+    assert_eq!(total(missed), total("fill 200"));
+    assert!(text(&plan("fill 200; kill node1").stdout).contains("the change may be refused"));
+    assert!(!text(&plan("fill 200").stdout).contains("note"));
+}
