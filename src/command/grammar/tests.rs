@@ -24,6 +24,8 @@ fn optional_and_repeated_arguments_are_unambiguous() {
 
 /// Runs every `build` function with all arguments and flags of its spec. This catches one that
 /// reads an undeclared argument.
+const TRACE_FLAGS: [&str; 5] = ["--trace", "--key", "--as", "--delimiter", "--no-header"];
+
 #[test]
 fn every_command_parses_with_all_arguments() {
     let sample = |kind| match kind {
@@ -78,6 +80,7 @@ fn every_command_parses_with_all_arguments() {
             let conflicts = |name: &str| {
                 ["--history", "--rate", "--workload", "--random"].contains(&name)
                     || name.starts_with("--if-")
+                    || (spec.name == "clients" && TRACE_FLAGS.contains(&name))
             };
             for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);

@@ -204,7 +204,9 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Describes the most frequent error of a run.
 pub(crate) fn frequent_error(FrequentError { error, count, .. }: &FrequentError) -> String {
-    format!("Most frequent error ({}): {}", counted(*count, "request"), error.summary())
+    // An earlier attempt of a request may have had an effect, although its last one had none.
+    let summary = error.clone().unchanged_if(false).summary();
+    format!("Most frequent error ({}): {summary}", counted(*count, "request"))
 }
 
 /// Compares the increments with the rise of the counters.
@@ -275,7 +277,7 @@ fn missing_keys(out: &mut TextWriter, missing: u64, reads: u64) {
         _ if reads == 0 => {}
         0 => out.dim("Every read found its key."),
         _ if missing == reads => out.line(
-            "No read found its key. `load` your data first, and use `--key` if the trace is a table.",
+            "No read found its key. `load` your data first; a trace with columns needs `--key`.",
         ),
         _ => out.line(&format!(
             "{} ({}) found no key. The hit rate counts only the others.",
@@ -411,7 +413,10 @@ fn interval_row(interval: &LoadInterval) -> [String; 8] {
         Some(node) => (percent(node.utilisation), grouped(node.queue)),
         None => (String::new(), String::new()),
     };
-    [duration_literal(interval.to), offered, goodput, p99, errors, attempts, busy, queue]
+    // The last interval ends with the clients, at any moment.
+    let is_round = interval.to.as_micros().is_multiple_of(1_000);
+    let until = if is_round { duration_literal(interval.to) } else { timespan(interval.to) };
+    [until, offered, goodput, p99, errors, attempts, busy, queue]
 }
 
 /// Returns the rates and the latencies over time.

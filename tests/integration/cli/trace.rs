@@ -9,9 +9,10 @@ use crate::cli::{self, kvsim, objects, text};
 
 /// Runs `commands` in a directory with one file. Returns standard output and standard error.
 fn run_with(file: &str, bytes: &[u8], commands: &str, flags: &[&str]) -> (String, String) {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join(file), bytes).unwrap();
-    let output = kvsim(folder.path()).args(["-c", commands]).args(flags).output().unwrap();
+    let folder = tempfile::tempdir().expect("a directory");
+    fs::write(folder.path().join(file), bytes).expect("a file");
+    let output =
+        kvsim(folder.path()).args(["-c", commands]).args(flags).output().expect("the program");
     (text(&output.stdout), text(&output.stderr))
 }
 

@@ -181,7 +181,8 @@ fn report_counts_dropped_requests() {
 /// The new node is overloaded, but for less than half of the run.
 #[test]
 fn late_joiner_can_be_the_busiest() {
-    let commands = "clients --rate 450 --keys 100 --for 8s; advance 5s; addnode x --weight 4";
+    let commands =
+        "clients --rate 450 --keys 100 --for 8s; advance 5s; addnode x --weight 2; slow x 4x";
     let replies = replies(commands, &["--nodes", "9", "--capacity", "200"]);
     let busiest = &reports(&replies)[0]["total"]["busiest"];
     assert_eq!(busiest["node"], "x", "{busiest}");

@@ -325,9 +325,9 @@ const PINNED: [&str; 10] = [
     "349794222ae1a8da",
     "42302f3add4d3999",
     "4f041a3810de8836",
-    "d61cac80b91a68fb",
-    "7551bf4ff9ee0e24",
-    "26c89b69cdace318",
+    "b31fab6cbce89fe8",
+    "f9f89d9283cdb0d0",
+    "d3c8bffea3dc9d34",
     "13a7e7ed02195f60",
     "c9aa8b5619b43ca4",
 ];
