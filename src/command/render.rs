@@ -4,6 +4,7 @@ mod activity;
 mod axis;
 mod balance;
 mod clients;
+mod each_node;
 mod explain;
 mod faults;
 mod findings;

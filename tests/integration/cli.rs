@@ -44,6 +44,7 @@ mod settings;
 mod shell;
 mod simulate;
 mod skew;
+mod summaries;
 mod sweep;
 mod trace;
 mod traffic;

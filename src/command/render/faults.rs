@@ -1,19 +1,23 @@
 //! Renders the responses to fault commands.
 
+use std::slice;
+
 use kvsim_core::types::Duration;
-use kvsim_core::types::prose::list;
+use kvsim_core::types::prose::{first_names, list};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{DiskFault, Fault, FaultReport, HealReport, WriteReport};
 
+use super::each_node::{MAX_LISTED, MAX_NAMES};
 use super::{TextWriter, metrics};
-use crate::command::numbers::{counted, timespan};
+use crate::command::numbers::{counted, plural, timespan};
+use crate::command::wrap::clipped;
 
 /// Shows a fault that was injected, changed or ended.
 pub(super) fn faulted(out: &mut TextWriter, report: &FaultReport) {
     let headline = if report.is_on { effect(&report.fault) } else { ended(report) };
     out.lead(&format!("{headline}."));
     if !report.bystanders.is_empty() {
-        out.dim(&format!("{} can talk to all sides.", list(&report.bystanders)));
+        out.dim(&format!("{} can talk to all sides.", first_names(&report.bystanders, MAX_NAMES)));
     }
 }
 
@@ -21,10 +25,24 @@ pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
     if report.ended.is_empty() {
         out.lead("There is no such fault to end.");
     }
-    for fault in &report.ended {
-        out.line(&format!("Ended `{fault}`."));
+    let faults: Vec<String> =
+        report.ended.iter().map(|fault| clipped(&fault.to_string(), MAX_FAULT_COLUMNS)).collect();
+    if faults.len() > MAX_LISTED {
+        out.line(&format!("Ended {}, such as `{}`.", plural(faults.len(), "fault"), faults[0]));
+    } else {
+        for fault in faults {
+            out.line(&format!("Ended `{fault}`."));
+        }
     }
-    metrics::conflicts(out, &report.conflicts);
+
+    match &report.conflicts[..] {
+        [.., latest] if report.conflict_count > 1 => {
+            let conflicts = counted(report.conflict_count, "conflict");
+            out.line(&format!("There were {conflicts}, each hiding a write. This is the latest:"));
+            metrics::conflicts(out, slice::from_ref(latest));
+        }
+        conflicts => metrics::conflicts(out, conflicts),
+    }
 }
 
 /// Says if the protection against wrong clocks has saved a write.
@@ -42,12 +60,12 @@ fn effect(fault: &Fault) -> String {
     match fault {
         Fault::Partition { sides, is_one_way: true } if let [from, to] = &sides[..] => format!(
             "Messages from {} to {} are lost, but the other direction works",
-            list(from),
-            list(to)
+            first_names(from, MAX_NAMES),
+            first_names(to, MAX_NAMES)
         ),
         Fault::Partition { sides, .. } => {
             let sides: Vec<String> =
-                sides.iter().map(|side| format!("[{}]", side.join(", "))).collect();
+                sides.iter().map(|side| format!("[{}]", names_of(side))).collect();
             format!("The network is split into {}", list(&sides))
         }
         Fault::Drop { percent } => format!("{percent}% of the messages between nodes are lost"),
@@ -102,3 +120,10 @@ fn ended(report: &FaultReport) -> String {
         Fault::Partition { .. } | Fault::Latency(_) => "The network works again".to_owned(),
     }
 }
+
+fn names_of(side: &[String]) -> String {
+    if side.len() > MAX_LISTED { first_names(side, MAX_NAMES) } else { side.join(", ") }
+}
+
+/// A partition names every node.
+const MAX_FAULT_COLUMNS: usize = 70;

@@ -13,24 +13,22 @@ use kvsim_core::types::prose::{is_or_are, list};
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
-    AdminResult, CheckReport, EventReport, InFlightReport, KeyCount, PowerLossReport, ReadReport,
-    RestartReport, ValueSource, WriteReport,
+    AdminResult, CheckReport, EventReport, InFlightReport, KeyCount, ReadReport, ValueSource,
+    WriteReport,
 };
 
 use super::writer::TEXT_WIDTH;
 use super::{
-    TextStyle, TextWriter, TimeBase, activity, balance, clients, explain, faults, findings,
-    membership, metrics, nodes, ring, ring_change, settings, show, status, storage, sweep,
-    transaction, verdict,
+    TextStyle, TextWriter, TimeBase, activity, balance, clients, each_node, explain, faults,
+    findings, membership, metrics, nodes, ring, ring_change, settings, show, status, storage,
+    sweep, transaction, verdict,
 };
 use crate::command::error::CommandError;
-use crate::command::grammar::HelpSubject;
+use crate::command::index::HelpSubject;
 use crate::command::numbers::{
     bytes, clock, counted, counted_keys, grouped, precise_clock, timespan,
 };
-use crate::command::response::{
-    DumpSize, KeyResult, LoadReport, NodeResult, PutResponse, Response,
-};
+use crate::command::response::{DumpSize, KeyResult, LoadReport, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 
@@ -153,13 +151,13 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         Response::Metrics(report) => metrics::metrics(out, report),
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
-        Response::Killed { node, orphans, .. } => killed(out, node, None, orphans),
+        Response::Killed { node, orphans, .. } => each_node::killed(out, node, None, orphans),
         Response::PowerLost { report, orphans, .. } => {
-            killed(out, &report.node, Some(report), orphans)
+            each_node::killed(out, &report.node, Some(report), orphans)
         }
         // Only `kill --random 0` has no node.
         Response::EachNode { results, .. } if results.is_empty() => out.lead("Killed no node."),
-        Response::EachNode { results, .. } => node_results(out, results),
+        Response::EachNode { results, .. } => each_node::results(out, results, write_response),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { activity, clients, now, change, in_flight } => {
@@ -239,7 +237,7 @@ fn administered(out: &mut TextWriter, result: &AdminResult) {
         AdminResult::Removed(report) => ring_change::completed(out, "removed", report),
         AdminResult::Repaired(report) => ring_change::repaired(out, report),
         AdminResult::Cleared(count) => out.line(&format!("Deleted {}.", counted(*count, "key"))),
-        AdminResult::Restarted(report) => restarted(out, report),
+        AdminResult::Restarted(report) => each_node::restarted(out, report),
     }
 }
 
@@ -573,57 +571,6 @@ fn loaded(out: &mut TextWriter, load: &LoadReport) {
     if load.ttls > 0 {
         out.dim(&format!("The TTL of {} counts from now.", counted(load.ttls, "key")));
     }
-}
-
-/// Writes the outcome of `kill`. The `orphans` are the requests that the node was coordinating.
-fn killed(
-    out: &mut TextWriter,
-    name: &str,
-    power_loss: Option<&PowerLossReport>,
-    orphans: &[InFlightReport],
-) {
-    let Some(power_loss) = power_loss else {
-        out.lead(&format!("{name} is down."));
-        return super::in_flight::orphans(out, orphans);
-    };
-
-    out.lead(&format!("{name} lost power and is down."));
-    super::in_flight::orphans(out, orphans);
-    match power_loss.unsynced_bytes {
-        0 if power_loss.syncs_always => {
-            out.dim("Its log was synced, so no acknowledged write is lost.")
-        }
-        0 => out.dim(&format!(
-            "Its log was synced, so no acknowledged write is lost, but {name} cannot know that."
-        )),
-        size => out.line(&format!(
-            "{} of its log were not synced and may be lost (see `log {name}`).",
-            bytes(size)
-        )),
-    }
-}
-
-fn node_results(out: &mut TextWriter, results: &[NodeResult]) {
-    for NodeResult { node, result } in results {
-        match result {
-            Ok(response) => write_response(out, response),
-            Err(error) if error.message.starts_with(node) => out.failure(error),
-            Err(error) => out.failure(&error.clone().context(node)),
-        }
-    }
-}
-
-fn restarted(
-    out: &mut TextWriter,
-    RestartReport { node, records, lost_writes, .. }: &RestartReport,
-) {
-    if *lost_writes > 0 {
-        out.error(&format!(
-            "Lost {}, which no node has on disk.",
-            counted(*lost_writes, "acknowledged write")
-        ));
-    }
-    out.lead(&format!("{node} is up, and recovered {} from its log.", counted(*records, "record")));
 }
 
 fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {

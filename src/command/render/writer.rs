@@ -136,10 +136,28 @@ impl TextWriter {
         self.bytes
     }
 
-    /// Adds a dim line for each note.
+    /// Adds a row that stands out from the output of commands: a title or a conclusion.
+    pub(super) fn emphasised(&mut self, text: &str) {
+        self.styled(AnsiColor::Cyan.on_default().bold(), &escape::printable(text.as_bytes()));
+    }
+
+    /// Adds a dim line for each note. Of many notes, those that differ only in their subject and
+    /// their numbers share a line.
     pub(super) fn notes(&mut self, notes: &[String]) {
+        let mut kinds: Vec<(String, &String, usize)> = Vec::new();
         for note in notes {
-            self.dim(&format!("note: {note}"));
+            let subject = note.split(' ').next().unwrap_or_default();
+            let kind = note.replace(subject, "").replace(|it: char| it.is_ascii_digit(), "");
+            match kinds.iter_mut().find(|(other, ..)| *other == kind) {
+                Some((.., others)) if notes.len() > MAX_NOTES => *others += 1,
+                _ => kinds.push((kind, note, 0)),
+            }
+        }
+        for (_, note, others) in kinds {
+            match others {
+                0 => self.dim(&format!("note: {note}")),
+                _ => self.dim(&format!("note: {note} (and {others} more like this)")),
+            }
         }
     }
 
@@ -238,3 +256,6 @@ pub(super) const TEXT_WIDTH: usize = 80;
 const USUAL_BYTES: usize = 256;
 /// The number of columns that most tables keep in the narrowest window.
 const MIN_COLUMNS: usize = 4;
+
+/// More notes would bury the result.
+const MAX_NOTES: usize = 3;

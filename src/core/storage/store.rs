@@ -124,6 +124,7 @@ impl Store {
             // Collect the state that the node needs besides the table.
             match record.body {
                 RecordBody::Version { key, entry } => {
+                    state.writes += u64::from(!key.is_hidden());
                     has_updates |= ballots::is_update(&key, &entry);
                     state.time = state.time.max(entry.version.time);
                 }
@@ -698,6 +699,8 @@ impl KeyListing {
 pub struct RecoveredState {
     /// The outcome of WAL recovery.
     pub wal: WalRecovery,
+    /// The number of records that hold a write of a client's key.
+    pub writes: u64,
     /// The last adopted topology, encoded.
     pub topology: Option<Vec<u8>>,
     /// The newest version in the WAL.

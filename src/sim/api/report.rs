@@ -625,6 +625,9 @@ pub struct RestartReport {
     pub node: String,
     /// The number of records recovered from the WAL.
     pub records: u64,
+    /// The number of those that hold a write of a client's key.
+    #[serde(skip)]
+    pub writes: u64,
     /// The number of acknowledged writes that have turned out to be on no node any more. Of nodes
     /// that restart together, the first reports them all.
     pub lost_writes: u64,

@@ -165,14 +165,15 @@ impl FaultInjection for Cluster {
 
         // Report all new conflicts: writes that were accepted without seeing each other, of which
         // one has won. While a partition remains, each side keeps its own version, so none has won.
-        let conflicts = if self.world.network.is_partitioned() {
-            Vec::new()
+        let (conflict_count, conflicts) = if self.world.network.is_partitioned() {
+            (0, Vec::new())
         } else {
             self.observers.checkers.acks.report_all_conflicts()
         };
 
         let notes = self.notes_after_heal(scope, &ended);
-        HealReport { ended, conflicts: loss_reports(&self.world, conflicts.iter()), notes }
+        let conflicts = loss_reports(&self.world, conflicts.iter());
+        HealReport { ended, conflicts, conflict_count, notes }
     }
 }
 

@@ -97,7 +97,13 @@ impl Cluster {
         }
         Ok((
             id,
-            RestartReport { node: name.to_owned(), records: log.records, lost_writes: 0, notes },
+            RestartReport {
+                node: name.to_owned(),
+                records: log.records,
+                writes: recovered.writes,
+                lost_writes: 0,
+                notes,
+            },
         ))
     }
 

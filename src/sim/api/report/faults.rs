@@ -162,6 +162,9 @@ pub struct HealReport {
     pub ended: Vec<Fault>,
     /// The conflicts that were not reported yet, once no partition is left.
     pub conflicts: Vec<OverruledWrite>,
+    /// Their number. If they are many, `conflicts` has only the latest.
+    #[serde(skip)]
+    pub conflict_count: u64,
     /// Sentences about effects that outlast the faults.
     #[serde(skip)]
     pub notes: Vec<String>,

@@ -221,18 +221,25 @@ impl AckHistory {
         self.anomalies.conflicts.push(key, &loser, &winner);
     }
 
-    /// Returns the conflicts that the user has not seen yet, and marks them as reported.
-    pub(crate) fn report_all_conflicts(&mut self) -> Vec<HiddenWrite> {
-        self.anomalies.conflicts.recent.iter_mut().filter_map(HiddenWrite::report_once).collect()
+    /// Returns the number of conflicts that the user has not seen yet, and the latest of them.
+    /// Marks them as reported.
+    pub(crate) fn report_all_conflicts(&mut self) -> (u64, Vec<HiddenWrite>) {
+        let HiddenWrites { unreported, recent, .. } = &mut self.anomalies.conflicts;
+        (
+            std::mem::take(unreported),
+            recent.iter_mut().filter_map(HiddenWrite::report_once).collect(),
+        )
     }
 
     /// Like [`AckHistory::report_all_conflicts`], for a read of `key`. Takes only the conflicts of
     /// that key whose winner is at or below the version that the read has `found`.
     pub(crate) fn report_conflicts(&mut self, key: &Key, found: Version) -> Vec<HiddenWrite> {
-        let conflicts = self.anomalies.conflicts.recent.iter_mut();
-        conflicts
+        let HiddenWrites { unreported, recent, .. } = &mut self.anomalies.conflicts;
+        recent
+            .iter_mut()
             .filter(|conflict| conflict.key == *key && conflict.winner.version <= found)
             .filter_map(HiddenWrite::report_once)
+            .inspect(|_| *unreported -= 1)
             .collect()
     }
 }
@@ -640,6 +647,8 @@ impl HiddenWrite {
 #[derive(Debug, Default)]
 pub struct HiddenWrites {
     pub count: u64,
+    /// How many of them the user has not been told of.
+    unreported: u64,
     /// The last [`MAX_LISTED`] of them, in the order in which they were found.
     pub recent: VecDeque<HiddenWrite>,
 }
@@ -647,6 +656,7 @@ pub struct HiddenWrites {
 impl HiddenWrites {
     fn push(&mut self, key: &Key, loser: &TimedWrite, winner: &TimedWrite) {
         self.count += 1;
+        self.unreported += 1;
         let loss = HiddenWrite {
             key: key.clone(),
             loser: loser.clone(),
