@@ -258,7 +258,7 @@ struct Cli {
     #[arg(long)]
     interactive: bool,
 
-    /// Show a tour of kvsim in 8 chapters
+    /// Show a tour of kvsim in 10 chapters
     #[arg(long)]
     demo: bool,
 
@@ -307,7 +307,7 @@ enum CliCommand {
         #[command(flatten)]
         save: SaveFlag,
     },
-    /// Show a tour of kvsim in 8 chapters
+    /// Show a tour of kvsim in 10 chapters
     Demo {
         /// Show only the chapter with this number
         chapter: Option<usize>,

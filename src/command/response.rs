@@ -286,6 +286,9 @@ pub enum Response {
     /// `demo` and `lesson`: lines to show as they are
     #[serde(skip)]
     Demonstrated(Vec<String>),
+    /// Such lines, for a title or a conclusion
+    #[serde(skip)]
+    Emphasised(Vec<String>),
     /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay
     /// may differ.
     Saved {

@@ -809,7 +809,7 @@ pub static SPECS: &[Spec] = &[
     command(Learn, "demo", Need::Session, Looks, &[OPTIONAL_COUNT])
         .brief("watch a short tour")
         .on_nodes(USE_SIMULATOR)
-        .summary("Shows a tour in 8 chapters, or only chapter N, on a separate cluster.")
+        .summary("Shows a tour in 10 chapters, or only chapter N, on a separate cluster.")
         .example("demo 1")
         .build(|args| {
             Ok(Command::Session(SessionCommand::Demo { chapter: args.optional(whole_number) }))

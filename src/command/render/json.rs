@@ -211,7 +211,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::History(lines) => json!({ "lines": list(lines, |(_, line)| derived(line)) }),
         Response::Swept(report) => super::sweep::json(report),
         Response::Findings(findings) => findings::json(findings),
-        Response::Demonstrated(lines) => json!({ "lines": lines }),
+        Response::Demonstrated(lines) | Response::Emphasised(lines) => json!({ "lines": lines }),
         Response::Help(subject) | Response::HelpOnNodes(subject) => help(*subject),
         // No wildcard: a new variant that serde skips must get an arm of its own.
         Response::Where { .. }

@@ -220,6 +220,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             exercise_results(out, *solved, *exercises, unsolved, missing)
         }
         Response::Demonstrated(lines) => demonstrated(out, lines),
+        Response::Emphasised(lines) => lines.iter().for_each(|line| out.emphasised(line)),
         Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}
     }
     out.notes(response.notes());

@@ -387,7 +387,10 @@ impl Lesson {
         let Course { chapters, is_demo, .. } = self.course.clone();
         let Chapter { title, continues, .. } = &chapters[chapter];
         let kind = if is_demo { "" } else { "Lesson " };
-        print(&format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()), console)?;
+        emphasise(
+            &format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()),
+            console,
+        )?;
         // The cluster's first chapter gives the recording its title, so only later ones need an
         // event for theirs.
         if *continues {
@@ -655,6 +658,10 @@ impl Lesson {
             self.simulation.narrate(event);
         }
         for paragraph in step.paragraphs() {
+            if let Step::Conclude(_) = step {
+                emphasise(&paragraph, console)?;
+                continue;
+            }
             // Only the choices of a question begin with a space.
             let indent = if paragraph.starts_with(' ') { "  a) ".len() } else { 0 };
             print_indented(&paragraph, indent, console)?;
@@ -665,6 +672,12 @@ impl Lesson {
 
 pub(super) fn print(paragraph: &str, console: &mut Console) -> io::Result<()> {
     print_indented(paragraph, 0, console)
+}
+
+/// Prints a title or a conclusion.
+fn emphasise(paragraph: &str, console: &mut Console) -> io::Result<()> {
+    let lines = fold(paragraph, width(console), 0);
+    console.output.answer("lesson", &Response::Emphasised(lines))
 }
 
 /// Prints a paragraph, and indents its lines after the first.

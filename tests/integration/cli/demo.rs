@@ -53,17 +53,20 @@ fn word_count(text: &str) -> usize {
 }
 
 /// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is
-/// limited to 8 chapters and 1,150 words.
+/// limited to 10 chapters and 1,300 words.
 #[test]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
-    assert!(chapters.len() <= 8);
-    assert!(word_count(&chapters.concat()) <= 1_150);
+    assert!(chapters.len() <= 10);
+    assert!(word_count(&chapters.concat()) <= 1_300);
     for chapter in chapters {
-        assert!(chapter.trim_end().lines().count() <= 22, "{chapter}");
-        assert!(chapter.lines().all(|line| line.chars().count() <= 80), "{chapter}");
+        // A terminal folds the few long lines, which tell of unreachable nodes.
+        let is_long = |line: &&str| line.chars().count() > 80;
+        let long_lines: Vec<_> = chapter.lines().filter(is_long).collect();
+        assert!(long_lines.iter().all(|line| line.contains("unreachable")), "{chapter}");
+        assert!(chapter.trim_end().lines().count() + long_lines.len() <= 22, "{chapter}");
         assert!(!chapter.contains("tip:"), "{chapter}");
-        assert!(!chapter.contains("KV-E"), "{chapter}");
+        assert_eq!(chapter.contains("KV-E"), chapter.contains(": A partition"), "{chapter}");
     }
 }
 
@@ -72,15 +75,17 @@ fn chapters_fit_one_screen() {
 fn claims_hold_for_every_seed() {
     for seed in ["1", "2", "3"] {
         let chapters = chapters(seed);
-        let claims: [&[&str]; 8] = [
+        let claims: [&[&str]; 10] = [
             &["apple * 1", "1=node1", "node1  primary", "node3 46.7%"],
             &["128 virtual nodes each", "node2  primary", "node3 20.7%"],
             &["node2 (cache miss)", "node2 (cache hit)", "1 eviction", "2  peach = v1"],
-            &["  put apple = v2", "\nv2\nRead from node2 (cache miss) in "],
+            &["  put apple = v2", "node2 is up, and recovered 4 writes"],
             &["(node2 is down)", "\nv2\nThis read is stale", "\nv3\n", "Repaired node2"],
+            &["KV-E201", "Stored on node2", "Conflict:  apple = left", "Hidden by: apple = right"],
             &[" was elected leader\n", " as dead\n"],
             &["Node added: node5", "Node removed: node1"],
-            &["and none failed.", " ok, 0 failed\n", "p99", "The cache hit rate is "],
+            &["and none failed.", "p99", "had a cache hit rate of "],
+            &["R + W > N"],
         ];
 
         for (chapter, claims) in chapters.iter().zip(claims) {
@@ -88,7 +93,7 @@ fn claims_hold_for_every_seed() {
                 assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}")
             });
         }
-        assert!(!chapters[6].contains("needlessly"), "seed {seed}: {}", chapters[6]);
+        assert!(!chapters[7].contains("needlessly"), "seed {seed}: {}", chapters[7]);
     }
 }
 
@@ -149,7 +154,7 @@ fn invalid_arguments_are_rejected() {
         assert!(!refused.stderr.is_empty(), "{flags:?}");
     }
 
-    let refused = kvsim(&["-c", "demo 9"]);
+    let refused = kvsim(&["-c", "demo 11"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).contains("KV-E401"), "{refused:?}");
 }

@@ -492,7 +492,7 @@ fn typeahead_runs_after_command() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 3\r").expect("keys");
-    see(&mut terminal, "--- 3 of 8: ");
+    see(&mut terminal, "--- 3 of 10: ");
     terminal.send("put a 1\rcount\r").expect("keys");
     see(&mut terminal, "PUT a = 1");
     see(&mut terminal, "1 key");
@@ -650,26 +650,26 @@ fn demo_pauses_after_each_chapter() {
 
     let mut terminal = spawn(folder.path(), &["--demo"]);
     for (heading, answer) in [
-        ("--- 1 of 8", "\r"),
-        ("--- 2 of 8", "7\r"),
-        ("--- 7 of 8", "l\r"),
-        ("  8  What the clients saw", "b\r"),
+        ("--- 1 of 10", "\r"),
+        ("--- 2 of 10", "7\r"),
+        ("--- 7 of 10", "l\r"),
+        ("  9  What the clients saw", "b\r"),
     ] {
         see(&mut terminal, heading);
         see(&mut terminal, MORE);
         terminal.send(answer).expect("keys");
     }
 
-    see(&mut terminal, "--- 6 of 8: ");
+    see(&mut terminal, "--- 6 of 10: ");
     see(&mut terminal, MORE);
 
     // Two answers at once.
     terminal.send("\rq\r").expect("keys");
-    see(&mut terminal, "--- 7 of 8: ");
+    see(&mut terminal, "--- 7 of 10: ");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 0);
-    assert!(rest.contains("Node added"), "{rest}");
-    assert!(!rest.contains("8 of 8"), "{rest}");
+    assert!(rest.contains("was elected leader"), "{rest}");
+    assert!(!rest.contains("8 of 10"), "{rest}");
 }
 
 #[test]
@@ -690,7 +690,7 @@ fn demo_returns_to_prompt() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
 
     terminal.send("demo 5\r").expect("keys");
-    see(&mut terminal, "--- 5 of 8: ");
+    see(&mut terminal, "--- 5 of 10: ");
     see(&mut terminal, "=> Any two quorums");
     see(&mut terminal, PROMPT);
 

@@ -657,7 +657,7 @@ fn each_chapter_gets_own_recording() {
 
     let (_, output) = run(folder.path(), &["run", "two.kvsim"]);
     assert!(output.contains("`kvsim run --demo` gives each its own"), "{output}");
-    assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
+    assert!(saved("a.kvsim", &["demo", "5"]).0.contains("\nget apple --consistency one "));
 }
 
 #[test]
