@@ -25,11 +25,12 @@ pub(crate) const SIZE_FORM: &str = "a size such as `100`, `64KiB` or `1MiB`";
 pub(crate) const VNODE_COUNTS_FORM: &str =
     "a list such as `1,16,256` (up to 8 numbers from 1 to 4096)";
 
-/// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole
-/// microseconds, up to [`MAX_DURATION`].
+/// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d, and `0` needs none. The result
+/// must be whole microseconds, up to [`MAX_DURATION`].
 pub fn duration(text: &str) -> Option<Duration> {
     let (number, unit) = number_and_unit(text);
     let micros = match unit {
+        "" if number == "0" => 1,
         "us" | "µs" => 1,
         "ms" => 1_000,
         "s" => 1_000_000,

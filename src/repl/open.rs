@@ -21,7 +21,7 @@ use crate::command::{CommandError, escape, script_header};
 use crate::session::Session;
 use crate::session::input::parse_line;
 use crate::session::simulation::{
-    DataDir, EarlyInput, START_FRESH, Simulation, SimulationOptions, stored_settings,
+    DataDir, EarlyInput, Simulation, SimulationOptions, stored_settings,
 };
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its
@@ -75,8 +75,12 @@ pub fn simulated(
                 .to_owned(),
         );
     }
-    if options.is_interactive() {
-        let banner = banner(cluster, &names, &report, directory);
+    if options.is_interactive() && directory.is_some() && !report.is_new {
+        // The user has seen the whole banner before.
+        let ways_on = "`help` lists the commands. To start fresh, `reset` deletes all data.";
+        output.greet(&[opening(cluster, &report, directory)], &report.notes, Some(ways_on.into()));
+    } else if options.is_interactive() {
+        let banner = banner(cluster, &names, directory);
         output.greet(&banner, &report.notes, Some(suggestions(&names)));
     } else if options.is_shell_command() {
         output.greet(&[], &report.notes, None);
@@ -228,13 +232,8 @@ fn opening(cluster: &Cluster, report: &OpenReport, directory: Option<&Path>) -> 
     format!("Simulating {}{place} ({}).", size(cluster), details.join(", "))
 }
 
-/// Returns the lines that greet a user at the prompt.
-fn banner(
-    cluster: &Cluster,
-    names: &[String],
-    report: &OpenReport,
-    directory: Option<&Path>,
-) -> Vec<String> {
+/// Returns the lines that greet a user at the prompt of a new cluster.
+fn banner(cluster: &Cluster, names: &[String], directory: Option<&Path>) -> Vec<String> {
     let ClusterConfig { seed, levels: Levels { read, write }, .. } = cluster.config();
     let replicas = replicas(cluster);
     let listed_names = if names.is_empty() {
@@ -260,11 +259,7 @@ fn banner(
     ];
     match directory.map(escape::path) {
         None => lines.push("Data is kept in memory, and is gone when you exit.".to_owned()),
-        Some(path) if report.is_new => lines.push(format!("Data is kept in {path}.")),
-        Some(path) => lines.extend([
-            format!("This cluster and its {} were restored from {path}.", keys(cluster)),
-            format!("To start fresh, {START_FRESH}."),
-        ]),
+        Some(path) => lines.push(format!("Data is kept in {path}.")),
     }
     let settings = stored_settings::non_default(cluster.config());
     if !settings.is_empty() {

@@ -331,7 +331,7 @@ impl Simulation {
         {
             // A replay would not meet the same Ctrl-C or file error, so it must skip the command.
             // It only repeats the harm that the failure did to a transaction.
-            entry.action = match LostStep::from_command(&command, entry.text(), error) {
+            entry.action = match entry.lost_step(&command, error) {
                 Some(step) => Action::Spoil(step),
                 None => Action::Nothing,
             };

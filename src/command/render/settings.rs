@@ -24,7 +24,10 @@ pub(super) fn list(out: &mut TextWriter, settings: &[SettingReport]) {
     let min_columns = 2;
     let left_aligned = header.len();
     out.table_keeping(min_columns, header, left_aligned, settings.iter().map(row));
-    out.dim("Change one with `config NAME VALUE`.");
+    let replaying = settings.iter().map(|it| it.setting).filter(|setting| setting.replays());
+    let names: Vec<&str> = replaying.map(|setting| setting.name).collect();
+    out.dim("Change one with `config NAME VALUE`. Most apply from then on.");
+    out.dim(&format!("These replay the past: {}.", names.join(", ")));
 }
 
 pub(super) fn changed(out: &mut TextWriter, SettingChange { old, new, effects }: &SettingChange) {

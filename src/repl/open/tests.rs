@@ -3,11 +3,11 @@ use kvsim_sim::cluster::Backing;
 use super::*;
 
 fn greeting(nodes: usize, levels: Levels) -> String {
-    let (cluster, opened) =
+    let (cluster, _) =
         Cluster::open(ClusterConfig { nodes, levels, ..ClusterConfig::default() }, Backing::Memory)
             .unwrap();
     let ids = cluster.members();
-    format!("{}\n{}", banner(&cluster, &ids, &opened, None).join("\n"), suggestions(&ids))
+    format!("{}\n{}", banner(&cluster, &ids, None).join("\n"), suggestions(&ids))
 }
 
 #[test]

@@ -25,7 +25,7 @@ use kvsim_sim::api::{ClusterConfig, RequestOptions, Spoils};
 use super::inputs::{Inputs, KeptInput};
 use super::narration::Narration;
 use crate::command::numbers::counted;
-use crate::command::{Command, Effect, escape};
+use crate::command::{Command, CommandError, Effect, escape};
 use crate::session::input::{LostStep, Typed, entered_by};
 
 /// The commands of a session.
@@ -288,6 +288,11 @@ impl Entry {
 
     pub fn text(&self) -> &str {
         self.typed.as_ref().map_or("", |typed| &typed.text)
+    }
+
+    /// Returns the step that a transaction loses if the `command` of this entry has failed.
+    pub fn lost_step(&self, command: &Command, error: &CommandError) -> Option<LostStep> {
+        LostStep::from_command(command, self.typed.as_ref()?, error)
     }
 
     /// Returns the text for use in a sentence.

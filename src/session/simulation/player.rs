@@ -193,7 +193,7 @@ impl Player {
         // Spoil the transaction of a failed step, so that the other steps cannot commit without it.
         entry.outcome.spoiled = None;
         if let Err(error) = &result
-            && let Some(step) = LostStep::from_command(command, entry.text(), error)
+            && let Some(step) = entry.lost_step(command, error)
         {
             entry.outcome.spoiled = self.spoil(&step);
         }

@@ -8,9 +8,10 @@ use super::Simulation;
 use super::journal::{Action, Entry};
 use super::player::Player;
 use super::replay::ReplayError;
+use crate::command::grammar::SimulatorCommand;
 use crate::command::settings::{self, Change, Conflict, Override};
 use crate::command::sweep::{Sweep, SweepReport, invalid, invalid_value, is_failed_request};
-use crate::command::{CommandError, CommandResult, Response, UsageError};
+use crate::command::{Command, CommandError, CommandResult, Response, UsageError};
 use crate::session::progress::Progress;
 use crate::session::sweep::{self, MeasureFn};
 
@@ -133,10 +134,12 @@ fn check_not_overruled(sweep: &Sweep, past: &[Entry]) -> Result<(), UsageError> 
         if let Some(name) = sweep.overruled_by(&command.changed_settings()) {
             let problem =
                 format!("this session sets `{name}` itself, with `{}`", entry.short_text());
-            let hint = format!(
-                "run `save run.kvsim`, delete that line, and use `kvsim sweep run.kvsim --vary \
-                 {name} ..` in your shell"
-            );
+            let hint = match command {
+                Command::Simulator(SimulatorCommand::Clients(..)) => {
+                    "go `back` to before that command, and type it again without `--consistency`"
+                }
+                _ => "go `back` to before that command, and continue without it",
+            };
             return Err(invalid(problem, hint));
         }
     }

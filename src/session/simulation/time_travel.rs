@@ -64,13 +64,14 @@ impl Simulation {
     /// cannot stop.
     pub(super) fn go_back_to(&mut self, time: Time, progress: &mut dyn Progress) -> CommandResult {
         let past = self.replayable_past().map_err(cannot_go_back)?;
+        let time = self.target_of(time);
         if time < self.earliest() {
             let time = duration_literal(time.since_start());
             let earliest = duration_literal(self.earliest().since_start());
             let why = format!(
                 "{time} is before {earliest}, the earliest time that this session can return to"
             );
-            let remedy = "choose a later time; `clock` shows the current time";
+            let remedy = "choose a later time, or `goto 0` for the start";
             return Err(cannot_go_back(ReplayError::impossible(why, remedy)));
         }
 
@@ -160,7 +161,9 @@ impl Simulation {
             ));
         }
 
-        let is_reachable = (self.earliest()..self.cluster().now()).contains(&time);
+        let is_start = time == Time::default();
+        let time = self.target_of(time);
+        let is_reachable = is_start || (self.earliest()..self.cluster().now()).contains(&time);
         if !is_reachable {
             return None;
         }
@@ -311,6 +314,12 @@ impl Simulation {
     /// `past` applies from the very beginning.
     pub(super) fn config_for(&self, past: &[Entry]) -> ClusterConfig {
         past.iter().rev().find_map(Entry::shape).unwrap_or(&self.initial_config).clone()
+    }
+
+    /// Returns the time that `goto` goes to. A cluster takes some time to start, so zero stands for
+    /// the start of the session.
+    fn target_of(&self, time: Time) -> Time {
+        if time == Time::default() { self.earliest() } else { time }
     }
 
     /// Returns the earliest time that `goto` can reach.

@@ -573,7 +573,7 @@ fn lesson_is_isolated_from_session() {
 
 #[test]
 fn lesson_setup_cannot_be_undone() {
-    let output = played("lesson 8; kill node2; a; back; goto 0s; put apple 2; again; get apple");
+    let output = played("lesson 8; kill node2; a; back; goto 1ms; put apple 2; again; get apple");
     for part in
         ["Your commands were undone", "old value\nv1\nRead from node2", "KV-E401", "KV-E142"]
     {
