@@ -213,13 +213,18 @@ fn subcommand_hint(unknown: &str, arguments: &[OsString]) -> Option<String> {
 
     // The whole command may be in quotes.
     let word = unknown.split(' ').next()?;
-    let meant = suggest::synonym(word).or(suggest::counterpart(word)).unwrap_or(word);
-    // For a typo of any other subcommand, clap finds the nearest.
-    let spec = grammar::find(meant).or_else(|| keys::find(grammar::nearest(word)?))?;
-    Some(match spec.name {
-        name if keys::find(name).is_some() => format!("use `kvsim {}`", spec.short_usage()),
-        name if command().find_subcommand(name).is_some() => format!("see `kvsim help {name}`"),
-        name => format!("type `{name}` at the prompt of `kvsim`, or pipe the line into it"),
+    let line = match suggest::synonym(word).or(suggest::counterpart(word)) {
+        Some(line) => line,
+        // For a typo of any other subcommand, clap finds the nearest.
+        None => grammar::find(word).or_else(|| keys::find(grammar::nearest(word)?))?.name,
+    };
+    let name = suggest::first_word(line);
+    Some(match keys::find(name) {
+        Some(spec) if line == name => format!("use `kvsim {}`", spec.short_usage()),
+        Some(_) => format!("use `kvsim {line}`"),
+        None if name == "help" => format!("see `kvsim {line}`"),
+        None if command().find_subcommand(name).is_some() => format!("see `kvsim help {name}`"),
+        None => format!("type `{line}` at the prompt of `kvsim`, or pipe the line into it"),
     })
 }
 
@@ -228,8 +233,13 @@ fn flag_hint(flag: &str, arguments: &[OsString]) -> Option<String> {
         // These are flags of redis-cli.
         "--json" => Some("use `--format json`".to_owned()),
         "--raw" => Some("omit it, because a pipe gets the value as it is".to_owned()),
-        // clap would advise to pass the flag as a value, and `del` would take it for a key.
-        _ => Some(format!("see `kvsim help {}`", keys::find(arguments.get(1)?.to_str()?)?.name)),
+        // clap would simply advise to pass the flag as a value, and `del` would take it for a key.
+        _ => {
+            let name = keys::find(arguments.get(1)?.to_str()?)?.name;
+            Some(format!(
+                "see `kvsim help {name}`, or put `--` before it if it is a key or a value"
+            ))
+        }
     }
 }
 

@@ -33,6 +33,7 @@ mod formula;
 pub mod grammar;
 pub mod help;
 pub(crate) mod hints;
+pub mod index;
 pub mod latency;
 pub mod measures;
 pub(crate) mod node_list;

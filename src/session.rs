@@ -21,7 +21,6 @@ pub mod sweep;
 mod tracked_disk;
 mod verdict;
 
-use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Error, KeyCount, OpenTransactions};
 
 use self::input::{Input, LostStep, Refusal, Typed};
@@ -30,14 +29,12 @@ use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
 pub use self::tracked_disk::TrackedDisk;
-use crate::command::grammar::{
-    ArgKind, FaultCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
-    TransactionCommand,
-};
+use crate::command::grammar::{OperatorCommand, SessionCommand, SimulatorCommand};
+use crate::command::index::HelpSubject;
 use crate::command::numbers::counted_keys;
 use crate::command::{
     Command, CommandBackend, CommandError, CommandResult, ParsedCommand, RealCluster, Response,
-    UsageError, escape, node_list,
+    UsageError, escape,
 };
 
 /// A cluster that runs the statements of one user.
@@ -91,7 +88,6 @@ impl dyn Session + '_ {
     /// [spoils](input) its transaction, which then cannot commit.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| Ok(self.check_not_ambiguous(&parsed.command, text)?));
-        input.retain_guesses(|guess| self.would_accept(guess));
         let Input { typed, parsed } = input;
         let parsed = match parsed {
             Ok(parsed) => parsed,
@@ -101,8 +97,8 @@ impl dyn Session + '_ {
                 return self.answer(typed, step, Err(error));
             }
         };
-        if let Command::Session(SessionCommand::Help { about }) = parsed.command {
-            return self.answer(typed, None, Ok(self.help(about)));
+        if let Command::Session(SessionCommand::Help { words }) = &parsed.command {
+            return self.answer(typed, None, Ok(self.help(words)));
         }
         self.execute(typed, parsed, progress)
     }
@@ -211,49 +207,12 @@ impl dyn Session + '_ {
         notes
     }
 
-    fn help(&self, about: HelpSubject) -> Response {
+    fn help(&self, words: &str) -> Response {
+        let about = HelpSubject::find(words).unwrap_or(HelpSubject::Basics);
         match (self.real_cluster(), about) {
             (Some(RealCluster::Nodes), _) => Response::HelpOnNodes(about),
             (Some(_), HelpSubject::Basics) => Response::Help(HelpSubject::Engine),
             _ => Response::Help(about),
-        }
-    }
-
-    /// Returns false if a command would be refused: it is not available here, or is about a node, a
-    /// transaction or clients that the session does not have.
-    fn would_accept(&mut self, ParsedCommand { spec, mut command, .. }: ParsedCommand) -> bool {
-        if let Some(kind @ RealCluster::Nodes) = self.real_cluster()
-            && kind.alternative(spec).is_some()
-        {
-            return false;
-        }
-
-        match &command {
-            Command::Transaction(TransactionCommand::Begin { .. }) => {
-                self.backend().runs_transactions()
-            }
-            Command::Transaction(
-                TransactionCommand::Switch { name }
-                | TransactionCommand::Commit { name, .. }
-                | TransactionCommand::Abort { name },
-            ) => match name {
-                Some(name) => self.transactions().is_some_and(|open| open.names().contains(name)),
-                None => self.is_in_transaction(),
-            },
-            Command::Fault(FaultCommand::Latency { spec }) => Latency::parse(spec).is_ok(),
-            Command::Simulator(SimulatorCommand::StopClients) => self
-                .simulation()
-                .is_none_or(|simulation| simulation.cluster().inspect().workload().is_running()),
-            _ => {
-                let nodes = self.backend().node_names();
-                let accepts_zones = command.accepts_zones();
-                command.nodes_mut().into_iter().all(|name| {
-                    let is_role = name.starts_with('@');
-                    let is_zone = accepts_zones && node_list::zone_named_by(name).is_some();
-                    let is_all = spec.takes(ArgKind::Nodes) && name == node_list::ALL;
-                    nodes.contains(name) || is_role || is_zone || is_all
-                })
-            }
         }
     }
 

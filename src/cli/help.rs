@@ -3,10 +3,10 @@
 use clap::error::ErrorKind;
 
 use super::command;
-use crate::command::grammar::HelpSubject;
 use crate::command::help;
+use crate::command::index::HelpSubject;
+use crate::command::parse;
 use crate::command::wrap::fold;
-use crate::command::{UsageError, escape};
 use crate::repl;
 
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
@@ -46,9 +46,7 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
         return Ok(help::text(subject, repl::stdout_style().width).join("\n") + "\n");
     }
 
-    let typed = escape::abbreviated(word.as_bytes());
-    let error =
-        UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed }.diagnostic();
+    let error = parse::unknown_topic(word.as_bytes()).diagnostic();
     let text = format!("{}\nhint: {}", error.message, error.hint.unwrap_or_default());
     Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }

@@ -9,8 +9,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 
 use super::setting_flags;
 use super::shared::{ConnectFlags, FormatFlag, SharedFlags, StorageFlags};
-use crate::command::grammar::{self, Flag, HelpSubject, Need, SPECS, Spec};
+use crate::command::grammar::{self, Flag, Need, SPECS, Spec};
 use crate::command::help;
+use crate::command::index::HelpSubject;
 use crate::command::split::{Statement, Word};
 use crate::command::wrap::fold;
 use crate::repl;
@@ -66,10 +67,9 @@ pub(super) fn find(name: &str) -> Option<&'static Spec> {
 pub(super) fn subcommands() -> Vec<Command> {
     let mut subcommands = Vec::new();
     for spec in SPECS.iter().filter(|spec| spec.need == Need::Data) {
-        let (first, rest) = spec.brief.split_at(1);
         // A clap alias would hide the name that was typed, which the check of `remove node2` needs.
         for name in spec.names() {
-            let subcommand = Command::new(name).about(first.to_uppercase() + rest);
+            let subcommand = Command::new(name).about(description(spec));
             subcommands.push(subcommand.hide(name != spec.name).defer(add_arguments));
         }
     }
@@ -91,7 +91,14 @@ fn add_arguments(subcommand: Command) -> Command {
     let subcommand = setting_flags::add(subcommand, |setting| {
         spec.flag(&format!("--{}", setting.name)).is_none()
     });
-    Flags::augment_args(subcommand).long_about(spec.summary).override_help(help_text(spec))
+    // This replaces the description with the doc comment of `Flags`.
+    let subcommand = Flags::augment_args(subcommand);
+    subcommand.about(description(spec)).long_about(spec.summary).override_help(help_text(spec))
+}
+
+fn description(spec: &Spec) -> String {
+    let (first, rest) = spec.brief.split_at(1);
+    first.to_uppercase() + rest
 }
 
 fn flag(flag: &'static Flag) -> Arg {

@@ -7,10 +7,9 @@ use kvsim_core::types::prose::{first_names, is_or_are};
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
-use super::Hints;
 use super::numbers::counted;
-use super::passwords;
 use super::settings::Conflict;
+use super::{Hints, passwords};
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
@@ -20,25 +19,41 @@ use super::settings::Conflict;
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
     NotHere { command: &'static str, place: &'static str, instead: String },
-    /// No command has this name. `guesses` are valid lines that the user may have meant, the best
-    /// first. `similar` is a command whose help may tell more.
-    UnknownCommand { typed: String, guesses: Vec<String>, similar: Option<&'static str> },
+    /// No command has this name.
+    UnknownCommand { typed: String, hint: String },
     /// A shell command was typed at the prompt. `line` is its shell form.
     ShellCommand { typed: String, line: String },
-    /// Neither a command nor a topic has this name.
+    /// Nothing in the index fits this word.
     UnknownTopic { typed: String, nearest: Option<&'static str> },
     /// An argument is missing. `commented` is true if a comment ended the statement.
-    MissingArgument { command: &'static str, usage: String, name: &'static str, commented: bool },
+    MissingArgument {
+        command: &'static str,
+        usage: String,
+        name: &'static str,
+        commented: bool,
+        others: Option<String>,
+    },
     /// There are too many arguments.
     ExtraArgument { command: &'static str, typed: String, hint: String },
     /// An argument, or the value of a flag, is of the wrong kind.
-    BadArgument { command: &'static str, usage: String, typed: String, expected: &'static str },
+    BadArgument {
+        command: &'static str,
+        usage: String,
+        typed: String,
+        expected: &'static str,
+        others: Option<String>,
+    },
     /// A latency distribution is malformed. `at` counts characters from 1.
     BadLatency { typed: String, at: usize, expected: &'static str },
     /// The value of a flag or a setting is wrong, or conflicts with another.
     BadSetting { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
-    UnknownFlag { command: &'static str, typed: String, nearest: Option<&'static str> },
+    UnknownFlag {
+        command: &'static str,
+        typed: String,
+        nearest: Option<&'static str>,
+        others: Option<String>,
+    },
     /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with
     /// another.
     BadFlag { command: &'static str, flag: &'static str, problem: &'static str },
@@ -147,13 +162,8 @@ impl UsageError {
             Self::NotHere { command, place, instead } => {
                 error(format!("`{command}` is not allowed in {place}")).hint(instead.to_owned())
             }
-            Self::UnknownCommand { typed, guesses, similar } => {
-                let otherwise = match similar {
-                    Some(command) => format!("type `help {command}` to see a similar command"),
-                    None => "type `help` to list the commands".to_owned(),
-                };
-                error(format!("unknown command '{typed}'"))
-                    .hint(did_you_mean(guesses.first().map(String::as_str), &otherwise))
+            Self::UnknownCommand { typed, hint } => {
+                error(format!("unknown command '{typed}'")).hint(hint)
             }
             Self::ShellCommand { typed, line } => {
                 error(format!("'{typed}' is a command for your shell, not for this prompt"))
@@ -164,28 +174,29 @@ impl UsageError {
                 error(format!("there is no help for '{typed}'"))
                     .hint(did_you_mean(command.as_deref(), other_help(typed)))
             }
-            Self::MissingArgument { command, usage, name, commented } => {
+            Self::MissingArgument { command, usage, name, commented, others } => {
                 error(format!("`{command}` needs {name}"))
-                    .hint(format!("usage: {usage}{}", comment_hint(*commented)))
+                    .hint(see_also(format!("usage: {usage}{}", comment_hint(*commented)), others))
             }
             Self::ExtraArgument { command, typed, hint } => {
                 error(format!("`{command}` does not take '{typed}'")).hint(hint)
             }
-            Self::BadArgument { usage, typed, expected, .. } => {
-                error(format!("'{typed}' is not {expected}")).hint(format!("usage: {usage}"))
+            Self::BadArgument { usage, typed, expected, others, .. } => {
+                error(format!("'{typed}' is not {expected}"))
+                    .hint(see_also(format!("usage: {usage}"), others))
             }
             Self::BadLatency { typed, at, expected } => {
                 error(format!("'{typed}' is not a latency: expected {expected} at character {at}"))
-                    .hint("try `latency 20ms`, or see `help latency`")
+                    .hint("try `latency 20ms`, or `help latency`; `slow ID Nx` slows one node")
             }
             Self::NoClients => {
                 error("no clients are running".to_owned()).hint("start some with `clients`")
             }
             Self::BadSetting { problem, hint, .. } => error(problem.clone()).hint(hint),
-            Self::UnknownFlag { command, typed, nearest } => {
+            Self::UnknownFlag { command, typed, nearest, others } => {
                 let otherwise = format!("see `help {command}`, or quote the word if it is a value");
                 error(format!("`{command}` has no flag '{typed}'"))
-                    .hint(did_you_mean(*nearest, &otherwise))
+                    .hint(did_you_mean(*nearest, &see_also(otherwise, others)))
             }
             Self::BadFlag { command, flag, problem } => {
                 error(format!("`{flag}` {problem}")).hint(format!("see `help {command}`"))
@@ -461,6 +472,14 @@ fn other_help(typed: &str) -> &'static str {
         "run `kvsim guide errors` in your shell"
     } else {
         "type `help all` to list the commands and terms"
+    }
+}
+
+/// Adds the `others`, the commands that a user may have wanted instead, to a hint.
+pub(super) fn see_also(hint: String, others: &Option<String>) -> String {
+    match others {
+        Some(others) => format!("{hint}; see also {others}"),
+        None => hint,
     }
 }
 

@@ -27,12 +27,12 @@ pub(crate) use command::{
 pub use table::SPECS;
 
 use kvsim_core::ring::Zone;
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Level, Version, named_enum};
 use kvsim_sim::api::{HealScope, KillStage, Preset};
 use kvsim_sim::cluster::EventKind;
 
-use super::topics::{self, TOPICS, Topic};
-use super::{UsageError, measures, paths, settings, suggest, units};
+use super::{UsageError, paths, settings, suggest, units};
 
 /// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +66,8 @@ pub struct Spec {
     pub summary: &'static str,
     /// A line that works on a new cluster of three nodes.
     pub example: &'static str,
+    /// What a user may want instead, for its help and its usage errors.
+    pub see_also: &'static [&'static str],
     /// Builds the command from arguments that have been checked against this specification.
     pub(super) build: fn(&mut Args) -> Result<Command, UsageError>,
 }
@@ -282,7 +284,6 @@ impl ArgKind {
             Self::Percent => units::percent(text).is_some(),
             Self::Factor => units::factor(text).is_some(),
             Self::Offset => units::offset(text).is_some(),
-            Self::Command => HelpSubject::find(text).is_some(),
             Self::Transaction => {
                 (1..=20).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric())
             }
@@ -426,6 +427,12 @@ impl Spec {
         format!("{usage}, as in `{}`", self.example)
     }
 
+    /// Returns [`Spec::see_also`] as a phrase, unless it is empty.
+    pub(crate) fn other_commands(&self) -> Option<String> {
+        let lines: Vec<String> = self.see_also.iter().map(|line| format!("`{line}`")).collect();
+        if lines.is_empty() { None } else { Some(list(&lines)) }
+    }
+
     /// Returns the index in `arguments` for the next word, after `count` arguments have been read.
     /// For `mput KEY VALUE ..` the indexes are 0, 1, 0, 1 and so on. The index is out of range if
     /// no more arguments are allowed.
@@ -462,60 +469,6 @@ impl Flag {
             Some(value) => format!("{} {}", self.name, value.name),
             None => self.name.to_owned(),
         }
-    }
-}
-
-/// The subject of `help`.
-#[derive(Clone, Copy, Debug)]
-pub enum HelpSubject {
-    /// The commands that a beginner needs.
-    Basics,
-    /// The basic commands on a real engine.
-    Engine,
-    /// All commands and terms.
-    Everything,
-    /// One command.
-    Command(&'static Spec),
-    /// A term from the glossary.
-    Topic(&'static Topic),
-    /// The table of measures.
-    Measures,
-}
-
-impl HelpSubject {
-    /// Finds the command or topic with this name, ignoring case.
-    /// Given several words, it falls back to the first known one.
-    pub fn find(name: &str) -> Option<HelpSubject> {
-        if name.eq_ignore_ascii_case("all") {
-            return Some(HelpSubject::Everything);
-        }
-
-        // Names of several words are listed with dashes.
-        if let Some(subject) = HelpSubject::find_word(&name.replace(' ', "-")) {
-            return Some(subject);
-        }
-        name.split([' ', '-']).find_map(HelpSubject::find_word)
-    }
-
-    /// Finds the command with this name, or else the topic. Other measures lead to their table, and
-    /// other settings to `config`.
-    fn find_word(word: &str) -> Option<HelpSubject> {
-        if let Some(spec) = find(word) {
-            return Some(HelpSubject::Command(spec));
-        }
-        if let Some(topic) = topics::find(word) {
-            return Some(HelpSubject::Topic(topic));
-        }
-        if word.eq_ignore_ascii_case("measures") || measures::find(word).is_some() {
-            return Some(HelpSubject::Measures);
-        }
-        settings::find(word).and(find("config")).map(HelpSubject::Command)
-    }
-
-    /// Returns the name of the command or topic that is nearest to `typed`.
-    pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
-        let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
-        suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names).chain(["measures"]))
     }
 }
 

@@ -1,42 +1,37 @@
-//! The text of `help`, built from the grammar and the topics.
+//! The text of `help`, built from the [index](super::index).
 
-use super::RealCluster;
-use super::grammar::{self, ArgKind, HelpGroup, HelpSubject, SPECS, Spec};
-use super::measures::{MEASURES, Role};
-use super::topics::{self, TOPICS};
+use super::grammar::{self, ArgKind, Flag, HelpGroup, SPECS, Spec};
+use super::index::HelpSubject;
+use super::measures::{MEASURES, Measure, Role};
+use super::settings::{self, Setting};
+use super::suggest::first_word;
+use super::topics::{self, TOPICS, Topic};
 use super::wrap::{flow, fold};
+use super::{RealCluster, index};
 
 /// The width of help: one column less than an ordinary terminal.
 pub(crate) const WIDTH: usize = 79;
 /// The width of the usage column. Longer usages get their own line.
 const USAGE_WIDTH: usize = 21;
 
-/// The commands that a bare `help` lists. They fill one screen, so a new one must replace another.
-const BASICS: [&str; 18] = [
-    "put",
-    "get",
-    "del",
-    "fill",
-    "nodes",
-    "show",
-    "stats",
-    "ring",
-    "cache",
-    "log",
-    "addnode",
-    "removenode",
-    "kill",
-    "restart",
-    "back",
-    "benchmark",
-    "demo",
-    "exit",
+/// A bare `help` fills one screen, so a new row must replace another. It lists these commands,
+const BASICS: [&str; 9] =
+    ["put", "get", "del", "fill", "addnode", "show", "ring", "stats", "benchmark"];
+/// then the steps of an experiment, each with what it does there,
+const EXPERIMENT: [(&str, &str); 7] = [
+    ("clients", "start clients that read and write in the background"),
+    ("kill node1", "crash a node (`restart node1` brings it back)"),
+    ("partition node1", "cut a node off (`heal` ends that)"),
+    ("advance 5s", "let time pass, and see what the clients saw"),
+    ("nodes", "show the nodes, and what is wrong with them"),
+    ("config nodes 6", "ask \"what if?\": replay it all on another cluster"),
+    ("back", "undo the last change"),
 ];
-/// The rows below the basic commands: a usage and its description.
+/// and then the ways to more.
 const MORE_HELP: [(&str, &str); 3] = [
-    ("help all", "list all commands: faults, time, lessons and more"),
-    ("help put", "explain a command, with an example"),
-    ("help quorum", "explain a term"),
+    ("demo", "watch a short tour"),
+    ("help WORD", "explain a command, a setting or a term, or search"),
+    ("help all", "list all commands (`exit` leaves kvsim)"),
 ];
 /// The rows of a bare `help` on a real engine, where some commands behave differently.
 const ON_ENGINES: [(&str, &str); 16] = [
@@ -77,7 +72,7 @@ const NODE_LISTS: &str = "You can name several nodes, a zone (`zone:a`) or `all`
 const EXAMPLE: &str = "Example: ";
 const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. Quote a value that \
                       has spaces. An apostrophe inside a word is an ordinary character. `help \
-                      WORD` explains a command or a term.";
+                      WORD` explains a word, or searches for it.";
 
 /// Returns the lines of help for a window of `width` columns.
 pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
@@ -88,10 +83,26 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
         HelpSubject::Everything => everything(width),
         HelpSubject::Command(spec) => explain(spec, width),
         HelpSubject::Measures => measures(width),
-        HelpSubject::Topic(topic) => {
-            let more = format!("For more, run `kvsim guide {}` in your shell.", topic.page);
-            [fold(&topic.text, width, 0), example(topic.example, width), fold(&more, width, 0)]
-                .concat()
+        HelpSubject::Topic(topic) => term(topic, width),
+        HelpSubject::Setting(setting) => {
+            [vec![setting.usage()], fold(&about_setting(setting), width, 0)].concat()
+        }
+        HelpSubject::Group(group) => commands_of(group, width),
+        HelpSubject::Flag(name) => flag(name, width),
+        HelpSubject::Measure(measure) => {
+            let more = "`sweep --measure` takes it, and `help measures` lists the others.";
+            [measure_row(measure, width), fold(more, width, 0)].concat()
+        }
+        HelpSubject::Page(page) => {
+            let text = format!("Run `kvsim guide {}` in your shell: {}.", page.name, page.about);
+            fold(&text, width, 0)
+        }
+        HelpSubject::Matches(entries) => {
+            let mut lines = fold("Nothing has this name. The best matches are:", width, 0);
+            for entry in entries.into_iter().flatten() {
+                lines.extend(row(&entry.usage, entry.summary, width));
+            }
+            lines
         }
     }
 }
@@ -101,7 +112,13 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match subject {
-        HelpSubject::Basics => list_simulated(BASICS.into_iter().filter_map(grammar::find), width),
+        HelpSubject::Basics => {
+            let rows = EXPERIMENT.iter().chain(&MORE_HELP).map(|(line, _)| first_word(line));
+            list_simulated(BASICS.into_iter().chain(rows).filter_map(grammar::find), width)
+        }
+        HelpSubject::Group(group) => {
+            list_simulated(SPECS.iter().filter(|spec| spec.group == group), width)
+        }
         HelpSubject::Everything => list_simulated(SPECS.iter(), width),
         HelpSubject::Command(spec) => match RealCluster::Nodes.alternative(spec) {
             Some(instead) => {
@@ -109,7 +126,7 @@ pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> 
             }
             None => Vec::new(),
         },
-        HelpSubject::Engine | HelpSubject::Topic(_) | HelpSubject::Measures => Vec::new(),
+        _ => Vec::new(),
     }
 }
 
@@ -121,13 +138,13 @@ fn list_simulated(specs: impl Iterator<Item = &'static Spec>, width: usize) -> V
 
 /// Lists the basic commands, on one screen of 80 by 24.
 fn basics(width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines = vec!["Use the store".to_owned()];
     for spec in BASICS.into_iter().filter_map(grammar::find) {
         lines.extend(row(&spec.short_usage(), spec.brief, width));
     }
-    lines.push(String::new());
-    for (usage, brief) in MORE_HELP {
-        lines.extend(row(usage, brief, width));
+    for (heading, rows) in [("Break it under load", &EXPERIMENT[..]), ("Learn more", &MORE_HELP)] {
+        lines.push(heading.to_owned());
+        lines.extend(rows.iter().flat_map(|(usage, brief)| row(usage, brief, width)));
     }
     lines
 }
@@ -147,10 +164,7 @@ fn engine_basics(width: usize) -> Vec<String> {
 fn everything(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for group in HelpGroup::ALL {
-        lines.push(group.heading().to_owned());
-        for spec in SPECS.iter().filter(|spec| spec.group == group) {
-            lines.extend(row(&spec.short_usage(), spec.brief, width));
-        }
+        lines.extend(commands_of(group, width));
         lines.push(String::new());
     }
 
@@ -162,14 +176,73 @@ fn everything(width: usize) -> Vec<String> {
     lines
 }
 
+fn commands_of(group: HelpGroup, width: usize) -> Vec<String> {
+    let mut lines = vec![group.heading().to_owned()];
+    for spec in SPECS.iter().filter(|spec| spec.group == group) {
+        lines.extend(row(&spec.short_usage(), spec.brief, width));
+    }
+    lines
+}
+
+/// Explains a term, and names the settings that go with it.
+fn term(topic: &Topic, width: usize) -> Vec<String> {
+    let mut lines = fold(&topic.text, width, 0);
+    lines.extend(example(topic.example, width));
+    for setting in topic.names.iter().filter_map(|name| settings::find(name)) {
+        let text = format!("`{}`: {}.", setting.usage(), setting.help);
+        lines.extend(fold(&text, width, 0));
+    }
+
+    // A reader must be able to tell why this is the answer to their word.
+    let shown = lines.join(" ").to_lowercase();
+    let other_names: Vec<_> =
+        topic.names.iter().copied().filter(|it| !shown.contains(it)).collect();
+    if !other_names.is_empty() {
+        lines.extend(flow("Related words: ", other_names, ", ", width));
+    }
+    let more = format!("For more, run `kvsim guide {}` in your shell.", topic.page);
+    lines.extend(fold(&more, width, 0));
+    lines
+}
+
+fn about_setting(setting: &'static Setting) -> String {
+    let default = setting.value(&settings::defaults());
+    let when = if setting.replays() { "replays the session" } else { "applies from now on" };
+    format!(
+        "{}. The default is `{default}`. A change {when}, and `sweep {name} ..` compares several \
+         values. The flag `--{name}` sets it at the start.",
+        setting.help,
+        name = setting.name
+    )
+}
+
+/// Explains a flag, once for all commands in which it means the same.
+fn flag(name: &str, width: usize) -> Vec<String> {
+    let mut meanings: Vec<(&Flag, Vec<&str>)> = Vec::new();
+    for (spec, flag) in index::commands_with(name) {
+        match meanings.iter_mut().find(|(other, _)| other.summary == flag.summary) {
+            Some((_, commands)) => commands.push(spec.name),
+            None => meanings.push((flag, vec![spec.name])),
+        }
+    }
+    let explain = |(flag, commands): (&Flag, Vec<&str>)| {
+        let usage = format!("{} {}", commands.join("|"), flag.usage());
+        [fold(&usage, width, 0), fold(&format!("  {}", flag.summary), width, 2)].concat()
+    };
+    meanings.into_iter().flat_map(explain).collect()
+}
+
+fn measure_row(measure: &Measure, width: usize) -> Vec<String> {
+    row(measure.name, &format!("({}) {}", measure.unit.name(), measure.sentence), width)
+}
+
 /// Lists the measures, each with its unit and its definition.
 fn measures(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for (heading, roles) in MEASURE_GROUPS {
         lines.push(heading.to_owned());
         for measure in MEASURES.iter().filter(|measure| roles.contains(&measure.role)) {
-            let definition = format!("({}) {}", measure.unit.name(), measure.sentence);
-            lines.extend(row(measure.name, &definition, width));
+            lines.extend(measure_row(measure, width));
         }
         lines.push(String::new());
     }
@@ -230,5 +303,8 @@ fn explain(spec: &Spec, width: usize) -> Vec<String> {
         lines.extend(fold(&topic.text, width, 0));
     }
     lines.extend(example(spec.example, width));
+    if let Some(others) = spec.other_commands() {
+        lines.extend(fold(&format!("See also {others}."), width, 0));
+    }
     lines
 }

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use super::grammar::{self, ArgKind, Args, Command, Effect, Need, Spec};
+use super::index::{self, Entry, HelpSubject};
 use super::split::{self, Statement, Word, joined};
-use super::{UsageError, escape, settings, suggest, topics};
+use super::{UsageError, escape, settings, suggest};
 
 /// A command with its specification.
 #[derive(Clone, Debug)]
@@ -34,9 +35,12 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
     let name = if words.is_empty() { Word::default() } else { words.remove(0) };
     let spec = spec_named(&name).ok_or_else(|| unknown_command(&name, &words))?;
 
-    // A topic is one argument, but may have several words: `help stale read`.
-    if spec.takes(ArgKind::Command) && words.len() > 1 {
+    // A topic is one argument, but may have several words, or be a flag: `help stale read`.
+    if spec.takes(ArgKind::Command) && !words.is_empty() {
         let topic = words.into_iter().map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
+        if !str::from_utf8(&topic).is_ok_and(|topic| HelpSubject::find(topic).is_some()) {
+            return Err(unknown_topic(&topic));
+        }
         words = vec![Word { bytes: topic, quoted: true }];
     }
 
@@ -49,12 +53,13 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
                 usage: spec.short_usage(),
                 typed: escape::abbreviated(line.as_bytes()),
                 expected: ArgKind::Look.name(),
+                others: None,
             });
         }
         words = vec![Word { bytes: line.into(), quoted: true }];
     }
 
-    let mut args = Args::read(spec, words, commented)?;
+    let mut args = Args::read(spec, words, commented).map_err(with_matches_for_setting)?;
     let command = (spec.build)(&mut args)?;
     Ok(ParsedCommand { spec, command, effect: args.effect, files: args.files })
 }
@@ -74,7 +79,30 @@ fn spec_named(name: &Word) -> Option<&'static Spec> {
     str::from_utf8(&name.bytes).ok().and_then(grammar::find)
 }
 
-/// Returns the error for an unknown command, with guesses at the line that was meant.
+/// Returns the error for a word that `help` cannot find.
+pub(crate) fn unknown_topic(word: &[u8]) -> UsageError {
+    let typed = escape::abbreviated(word);
+    UsageError::UnknownTopic { nearest: suggest::nearest(&typed, index::names()), typed }
+}
+
+/// If a word is no setting, names what it may be instead, such as a flag of `clients`.
+fn with_matches_for_setting(mut error: UsageError) -> UsageError {
+    if let UsageError::BadArgument { typed, expected, others, .. } = &mut error
+        && *expected == ArgKind::Setting.name()
+        && let Some(matches) = usages(&index::search(typed))
+    {
+        *others = Some(matches);
+    }
+    error
+}
+
+/// Returns what to type for each of the `entries`, as a phrase.
+fn usages(entries: &[&Entry]) -> Option<String> {
+    let usages: Vec<String> = entries.iter().map(|entry| format!("`{}`", entry.usage)).collect();
+    if usages.is_empty() { None } else { Some(usages.join(" or ")) }
+}
+
+/// Returns the error for an unknown command, with a guess at what was meant.
 fn unknown_command(word: &Word, arguments: &[Word]) -> UsageError {
     let typed = escape::abbreviated(&word.bytes);
     if SUBCOMMANDS.contains(&typed.as_str()) {
@@ -85,53 +113,67 @@ fn unknown_command(word: &Word, arguments: &[Word]) -> UsageError {
         return shell_command(typed, &joined(arguments));
     }
 
-    let (lines, similar) = guess(&typed, arguments);
-    let lines = lines.iter().map(|line| line.trim_end().to_owned());
-    let guesses = lines.filter(|line| parse_guess(line).is_some()).collect();
-    UsageError::UnknownCommand { typed, guesses, similar }
+    let hint = guess(&typed, arguments).unwrap_or("type `help` to list the commands".to_owned());
+    UsageError::UnknownCommand { typed, hint }
 }
 
-/// Returns the lines that the unknown command `typed` may mean, the best first, and the most
-/// similar command. The lines may be invalid.
-fn guess(typed: &str, arguments: &[Word]) -> (Vec<String>, Option<&'static str>) {
+/// Returns a hint at what the unknown command `typed` may mean.
+fn guess(typed: &str, arguments: &[Word]) -> Option<String> {
+    let did_you_mean = |line: &str| Some(format!("did you mean `{}`?", line.trim_end()));
     let rest = joined(arguments);
-    let mut lines: Vec<String> = suggest::translate(typed, arguments).into_iter().collect();
-    let similar = match suggest::synonym(typed) {
-        Some(command) => Some(command),
-        // Its arguments would mean something else to the counterpart.
-        None if let Some(command) = suggest::counterpart(typed) => return (lines, Some(command)),
-        None if let Some(setting) = settings::find(typed) => {
-            return (vec![format!("config {} {rest}", setting.name)], Some("config"));
-        }
-        None if topics::find(typed).is_some() => return (vec![format!("help {typed}")], None),
-        None => grammar::nearest(typed),
-    };
-
-    if let Some(command) = similar {
-        // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
-        let without_node = rest.strip_prefix("node ").filter(|_| command.ends_with("node"));
-        lines.push(format!("{command} {}", without_node.unwrap_or(&rest)));
+    if let Some(line) = suggest::translate(typed, arguments).filter(|line| is_valid(line)) {
+        return did_you_mean(&line);
     }
 
+    let synonym = suggest::synonym(typed);
+    if synonym.is_none() {
+        // The arguments would mean something else to the counterpart.
+        if let Some(template) = suggest::counterpart(typed) {
+            return did_you_mean(template);
+        }
+        if let Some(setting) = settings::find(typed) {
+            let line = format!("config {} {rest}", setting.name);
+            return did_you_mean(&if is_valid(&line) { line } else { setting.usage() });
+        }
+    }
+
+    // A word that the help knows is no typo: `delay` is not `del`.
+    let found = index::named(typed).map_or_else(|| index::search(typed), |entry| vec![entry]);
+    let similar = match found.first().map(|entry| entry.subject) {
+        _ if let Some(name) = synonym => grammar::find(name),
+        Some(HelpSubject::Command(spec)) => Some(spec),
+        Some(_) => None,
+        None => grammar::nearest(typed).and_then(grammar::find),
+    };
+
+    let mut lines = Vec::new();
+    if let Some(Spec { name, .. }) = similar {
+        // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
+        let without_node = rest.strip_prefix("node ").filter(|_| name.ends_with("node"));
+        lines.push(format!("{name} {}", without_node.unwrap_or(&rest)));
+    }
     // The command may come second, as in `stop clients`, `list nodes` and `kvsim get apple`.
     let second = arguments.first().and_then(spec_named);
     if let Some(spec) = second {
         let swapped = format!("{rest} {typed}");
-        let is_swapped = spec.takes(ArgKind::Clients) && parse_guess(&swapped).is_some();
-        lines.push(if is_swapped { swapped } else { rest });
+        let line = if spec.takes(ArgKind::Clients) && is_valid(&swapped) { swapped } else { rest };
+        // One word may be the name of a node or a key instead, but that is less likely.
+        lines.insert(if arguments.len() == 1 { 0 } else { lines.len() }, line);
     }
 
-    let similar = similar.or(second.map(|spec| spec.name));
-    lines.extend(similar.map(str::to_owned));
-    (lines, similar)
+    if let Some(line) = lines.iter().find(|line| is_valid(line)) {
+        return did_you_mean(line);
+    }
+    if let Some(spec) = second.or(similar) {
+        return did_you_mean(&spec.short_usage());
+    }
+    Some(format!("try {}", usages(&found)?))
 }
 
-/// Returns the command of a guessed line, or `None` if the line is invalid or too long to offer.
-pub(crate) fn parse_guess(line: &str) -> Option<ParsedCommand> {
-    if line.len() > MAX_REPEATED {
-        return None;
-    }
-    parse(split::statements(line.as_bytes()).ok()?.next()?.ok()?).ok()
+/// Returns true if a guessed line is a command, and short enough to be offered.
+fn is_valid(line: &str) -> bool {
+    let first_statement = || split::statements(line.as_bytes()).ok()?.next()?.ok();
+    line.len() <= MAX_REPEATED && first_statement().is_some_and(|it| parse(it).is_ok())
 }
 
 /// Returns the error for a command of the shell. `arguments` are the words after `kvsim`.

@@ -15,7 +15,7 @@ use kvsim_sim::api::{
 use kvsim_sim::history::Verdict;
 use serde::Serialize;
 
-use super::grammar::HelpSubject;
+use super::index::HelpSubject;
 use super::measures::Measure;
 use super::settings::{Setting, SettingReport, SettingValue};
 use super::spool::SpoolReader;

@@ -115,6 +115,16 @@ impl Setting {
         (self.get)(config)
     }
 
+    /// Returns the command that changes it: `config shed D|off`.
+    pub(crate) fn usage(&self) -> String {
+        format!("config {} {}", self.name, self.value_name)
+    }
+
+    /// Returns true if a change replays the session on a new cluster.
+    pub(crate) fn replays(&self) -> bool {
+        matches!(self.change, Change::Shape | Change::Startup)
+    }
+
     /// Returns true if both are the same setting, or one is a shorthand for the other.
     pub(crate) fn overlaps(&self, other: &Setting) -> bool {
         self.name == other.name

@@ -15,7 +15,9 @@ pub(crate) fn synonym(typed: &str) -> Option<&'static str> {
     SYNONYMS.iter().find(|(_, words)| words.contains(&typed.as_str())).map(|(command, _)| *command)
 }
 
-/// Commands, and the words that people try for them.
+/// Commands, and the words that people try for them. A word belongs here if it is a command of
+/// redis-cli, or if the [index](super::index) leads elsewhere. The words for `begin`, `dump` and
+/// `load` also keep a script from running on after its mistyped line.
 const SYNONYMS: &[(&str, &[&str])] = &[
     ("get", &["read", "fetch", "cat"]),
     ("put", &["write", "insert", "store", "update"]),
@@ -24,7 +26,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("begin", &["multi", "transaction", "txn"]),
     ("commit", &["exec", "end"]),
     ("abort", &["discard"]),
-    ("keys", &["ls", "list", "scan", "select", ".tables"]),
+    ("keys", &["ls", "scan", "select", ".tables"]),
     ("ttl", &["pttl"]),
     ("dump", &["export", "backup"]),
     ("load", &["import"]),
@@ -36,18 +38,18 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("nodes", &["cluster", "servers", "ping"]),
     ("where", &["find", "locate", "getendpoints"]),
     ("explain", &["trace", "tracing", "why"]),
-    ("kill", &["stop", "crash", "shutdown", "fail"]),
+    ("kill", &["stop", "shutdown", "fail"]),
     ("restart", &["start", "boot", "up", "revive"]),
     ("resume", &["unpause", "continue"]),
-    ("partition", &["split", "cut", "isolate"]),
+    ("partition", &["split", "isolate"]),
     ("heal", &["fix", "mend", "reconnect"]),
     ("advance", &["sleep", "tick"]),
     ("clients", &["traffic", "load-test", "workload", "stress"]),
     ("back", &["rewind"]),
-    ("latency", &["network", "delay", "lag"]),
-    ("benchmark", &["bench"]),
+    ("latency", &["network", "lag"]),
+    ("watch", &["top", "monitor"]),
     ("check", &["verify", "validate"]),
-    ("demo", &["tutorial", "tour"]),
+    ("demo", &["tutorial"]),
     ("help", &["man"]),
     ("clock", &["time", "now"]),
 ];
@@ -65,13 +67,21 @@ pub(crate) fn translate(command: &str, arguments: &[Word]) -> Option<String> {
     })
 }
 
-/// Returns the kvsim command that [`translate`] uses for lines that begin with `command`.
+/// Returns what [`translate`] makes of the lines that begin with `command`, with its placeholders.
 pub(crate) fn counterpart(command: &str) -> Option<&'static str> {
-    let first_word = |line: &'static str| line.split(' ').next().unwrap_or(line);
     let mut translations = TRANSLATIONS.iter();
     let (_, template) =
         translations.find(|(pattern, _)| first_word(pattern).eq_ignore_ascii_case(command))?;
-    Some(first_word(template))
+    Some(template)
+}
+
+/// Returns the name of the command that does what an unknown word says, if that is known.
+pub(crate) fn command_for(typed: &str) -> Option<&'static str> {
+    synonym(typed).or(counterpart(typed).map(first_word)).filter(|name| *name != "help")
+}
+
+pub(crate) fn first_word(line: &str) -> &str {
+    line.split(' ').next().unwrap_or(line)
 }
 
 /// Pairs each word of `pattern` with its argument, or returns `None` if they do not match. A word
@@ -121,6 +131,7 @@ const TRANSLATIONS: &[(&str, &str)] = &[
     ("flushall", "clear --data"),
     ("flushdb", "clear --data"),
     ("stop", "clients stop"),
+    ("scale N", "config nodes N"),
 ];
 
 /// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.

@@ -351,7 +351,7 @@ impl FaultInjection for LocalCluster {
                 notes.push(format!("{name} is down, and `restart {name}` brings it back"));
             }
         }
-        HealReport { ended, conflicts: Vec::new(), notes }
+        HealReport { ended, conflicts: Vec::new(), conflict_count: 0, notes }
     }
 }
 

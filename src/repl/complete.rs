@@ -14,8 +14,7 @@ use kvsim_core::types::Key;
 use crate::command::grammar::{self, ArgKind, Argument, Effect, Need, SPECS, Spec};
 use crate::command::measures::MEASURES;
 use crate::command::settings::{self, SETTINGS, Setting};
-use crate::command::topics::TOPICS;
-use crate::command::{escape, node_list, paths, split};
+use crate::command::{escape, index, node_list, paths, split};
 
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;
@@ -357,11 +356,8 @@ fn to_strings(words: impl IntoIterator<Item = &'static str>) -> Vec<String> {
 
 /// Returns the words that `help` explains, sorted. A command and a term may have the same name.
 fn help_subjects() -> Vec<String> {
-    let mut words = BTreeSet::from(["all", "measures"]);
-    words.extend(SPECS.iter().flat_map(Spec::names));
-    words.extend(TOPICS.iter().flat_map(|topic| &topic.names));
-    words.extend(SETTINGS.iter().map(|setting| setting.name));
-    to_strings(words)
+    // A flag is offered without its dashes.
+    to_strings(index::names().map(|name| name.trim_start_matches('-')).collect::<BTreeSet<_>>())
 }
 
 /// Returns the readable names in `directory` that begin with `prefix`. The name of a directory ends

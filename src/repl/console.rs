@@ -94,7 +94,6 @@ impl Console {
             self.check_written_file(&parsed.command)?;
             self.check_stream(&parsed.command)
         });
-        input.retain_guesses(|guess| driver.allow(&guess).is_ok());
         if let Ok(parsed) = &mut input.parsed {
             self.track_keys(parsed);
         }

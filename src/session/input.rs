@@ -6,13 +6,13 @@
 //! written without `a`. So the [`LostStep`] *spoils* the transaction, which then cannot commit.
 //!
 //! A failed `begin` opens a spoiled transaction for the same reason, even if it is misspelt. Only
-//! an unknown word that a person has typed alone does not: they see the error before they go on.
+//! an unknown word that a person has typed alone does not, nor does such a `switch` while no
+//! transaction is open: they see the error before they go on.
 
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
 
 use crate::command::grammar::{self, SessionCommand, Spec, TransactionCommand};
-use crate::command::parse::parse_guess;
 use crate::command::{
     Command, CommandError, ParsedCommand, UsageError, escape, parse, passwords, split, step_text,
     suggest,
@@ -32,6 +32,8 @@ pub struct Typed {
     pub comment: &'static str,
     /// True if recordings omit the response.
     pub is_quiet: bool,
+    /// True if a person has typed it on a line of its own.
+    pub is_alone: bool,
 }
 
 /// The failure of a statement that is not executed.
@@ -63,11 +65,13 @@ pub fn parse_line(line: &[u8]) -> Box<dyn Iterator<Item = Input> + '_> {
 pub fn parse_typed(line: &[u8]) -> impl Iterator<Item = Input> + '_ {
     let is_alone = !line.contains(&b';') && !line.contains(&b'\n');
     parse_line(line).map(move |mut input| {
-        if is_alone
-            && let Err(Refusal { step: Some(step), .. }) = &mut input.parsed
-            && input.typed.text.split_whitespace().next().and_then(grammar::find).is_none()
-        {
-            step.enters = None;
+        input.typed.is_alone = is_alone;
+        if let Err(Refusal { step: Some(step), .. }) = &mut input.parsed {
+            step.is_alone = is_alone;
+            let first_word = input.typed.text.split_whitespace().next();
+            if is_alone && first_word.and_then(grammar::find).is_none() {
+                step.enters = None;
+            }
         }
         input
     })
@@ -99,17 +103,8 @@ impl Input {
         if let Ok(parsed) = &mut self.parsed
             && let Err(error) = rule(parsed, &self.typed.text)
         {
-            let step = LostStep::from_command(&parsed.command, &self.typed.text, &error);
+            let step = LostStep::from_command(&parsed.command, &self.typed, &error);
             self.parsed = Err(Refusal { name: Some(parsed.spec.name.to_owned()), error, step });
-        }
-    }
-
-    /// If the command is unknown, drops the guesses at it that would not be accepted either.
-    pub fn retain_guesses(&mut self, mut is_accepted: impl FnMut(ParsedCommand) -> bool) {
-        if let Err(Refusal { error: CommandError::Usage(error), .. }) = &mut self.parsed
-            && let UsageError::UnknownCommand { guesses, .. } = error
-        {
-            guesses.retain(|line| parse_guess(line).is_some_and(&mut is_accepted));
         }
     }
 
@@ -153,6 +148,8 @@ pub struct LostStep {
     /// The transactions to spoil if none is current. `None` unless the input was a `begin` or a
     /// `switch`.
     enters: Option<Spoils>,
+    /// See [`Typed::is_alone`].
+    is_alone: bool,
 }
 
 impl LostStep {
@@ -161,22 +158,29 @@ impl LostStep {
         LostStep {
             step: FailedStep { text: escape::abbreviated(line.as_bytes()), code },
             enters: entered_by(line),
+            is_alone: false,
         }
     }
 
     /// Returns the lost step for a failed command, or `None` if it cannot affect a transaction.
-    pub fn from_command(command: &Command, text: &str, error: &CommandError) -> Option<LostStep> {
+    pub fn from_command(
+        command: &Command,
+        typed: &Typed,
+        error: &CommandError,
+    ) -> Option<LostStep> {
         let code = error.code();
         match command {
             Command::Transaction(
                 TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. },
             )
-            | Command::Session(SessionCommand::Source { .. }) => {
-                Some(LostStep::from_line(text, code))
-            }
+            | Command::Session(SessionCommand::Source { .. }) => Some(LostStep {
+                is_alone: typed.is_alone,
+                ..LostStep::from_line(&typed.text, code)
+            }),
             command => Some(LostStep {
                 step: FailedStep { text: step_text(command)?, code },
                 enters: None,
+                is_alone: typed.is_alone,
             }),
         }
     }
@@ -194,9 +198,12 @@ impl LostStep {
             Spoils::Current
         } else {
             // Outside a transaction, only a `begin` or a `switch` has anything to spoil.
-            let entered = self.enters?;
-            // A `switch` needs a new transaction too if none is open.
-            if transactions.names().is_empty() { Spoils::New } else { entered }
+            match self.enters? {
+                entered if !transactions.names().is_empty() => entered,
+                Spoils::All if self.is_alone => return None,
+                // A `switch` needs a new transaction too if none is open.
+                _ => Spoils::New,
+            }
         };
 
         if transactions.failed_step().is_none() {

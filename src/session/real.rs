@@ -71,7 +71,7 @@ impl Session for RealSession {
                     .map_err(|error| self.kind.refusal(&parsed, error))
             });
         if let Err(error) = &result
-            && let Some(step) = LostStep::from_command(&parsed.command, &typed.text, error)
+            && let Some(step) = LostStep::from_command(&parsed.command, &typed, error)
         {
             step.spoil(self.cluster.open_transactions()?);
         }

@@ -22,7 +22,7 @@ use crate::command::files::OpenFn;
 use crate::command::grammar::{FileFormat, FileLayout};
 use crate::command::numbers::grouped;
 use crate::command::response::{LoadReport, Milestone, ProgressFn};
-use crate::command::{CommandBackend, Hints};
+use crate::command::{CommandBackend, Hints, units};
 
 /// Rows between progress reports.
 const ROWS_PER_REPORT: u64 = 500;
@@ -55,7 +55,7 @@ impl Load<'_> {
         progress: ProgressFn<'_>,
     ) -> Result<LoadReport, CommandError> {
         let mut file = open(self.path, self.layout, open_input, backend.max_value())
-            .map_err(|it| self.refuse(it))?;
+            .map_err(|it| self.refuse_unopened(it))?;
         let mut spool = self.parse(backend, &mut *file, progress)?;
         if !self.overwrites {
             conflicts::check(self, backend, &mut spool, progress)?;
@@ -203,6 +203,14 @@ impl Load<'_> {
 
     fn refuse(&self, FileProblem { problem, remedy }: FileProblem) -> CommandError {
         CommandError::file(&shown_name(self.path), &problem, NOTHING_LOADED, remedy)
+    }
+
+    /// `load 100` probably means 100 keys, or a load of 100 requests per second.
+    fn refuse_unopened(&self, mut problem: FileProblem) -> CommandError {
+        if self.path.to_str().and_then(units::count).is_some() {
+            problem.remedy = "`load` takes a file; see also `fill N` and `clients --rate R`";
+        }
+        self.refuse(problem)
     }
 
     /// Returns the refusal of the file for the row on `line`. `count` says how many are like it.

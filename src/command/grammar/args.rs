@@ -12,9 +12,8 @@ use kvsim_core::ring::Zone;
 use kvsim_core::types::{CacheMode, Condition, KeyChange};
 use kvsim_sim::api::{KeyAction, RequestOptions};
 
-use super::{
-    ArgKind, Command, DataCommand, Effect, FaultCommand, Flag, HelpSubject, Need, NodeFault, Spec,
-};
+use super::{ArgKind, Command, DataCommand, Effect, FaultCommand, Flag, Need, NodeFault, Spec};
+use crate::command::error::see_also;
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
 
@@ -85,6 +84,7 @@ impl Args {
                 usage: spec.usage_with_example(),
                 name: missing.name,
                 commented,
+                others: spec.other_commands(),
             });
         }
         Ok(args)
@@ -111,7 +111,8 @@ impl Args {
             if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
         let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
         let typed = escape::abbreviated(word);
-        Err(UsageError::UnknownFlag { command: self.spec.name, typed, nearest })
+        let others = self.spec.other_commands();
+        Err(UsageError::UnknownFlag { command: self.spec.name, typed, nearest, others })
     }
 
     /// Adds a flag. Its value is `inline_value` (`--ttl=5s`), or else the next word of `rest`.
@@ -181,6 +182,7 @@ impl Args {
                 usage: self.spec.short_usage(),
                 typed: "-".to_owned(),
                 expected,
+                others: None,
             });
         }
         // In a pasted Windows path such as "data\new.tsv", `\n` becomes a line feed.
@@ -333,6 +335,7 @@ impl Args {
             usage: self.spec.usage_with_example(),
             name,
             commented: false,
+            others: self.spec.other_commands(),
         }
     }
 
@@ -366,24 +369,21 @@ impl Args {
             Some(ArgKind::Key | ArgKind::Path) => {
                 format!("quote a name with spaces, or see `help {command}`")
             }
-            _ => format!("usage: {}", self.spec.short_usage()),
+            _ => {
+                see_also(format!("usage: {}", self.spec.short_usage()), &self.spec.other_commands())
+            }
         };
         UsageError::ExtraArgument { command, typed, hint }
     }
 
     /// Returns the error for a word that is not of this kind.
     pub(super) fn invalid(&self, word: &[u8], kind: ArgKind) -> UsageError {
-        let typed = escape::abbreviated(word);
-        match kind {
-            ArgKind::Command => {
-                UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed }
-            }
-            _ => UsageError::BadArgument {
-                command: self.spec.name,
-                usage: self.spec.short_usage(),
-                typed,
-                expected: kind.name(),
-            },
+        UsageError::BadArgument {
+            command: self.spec.name,
+            usage: self.spec.short_usage(),
+            typed: escape::abbreviated(word),
+            expected: kind.name(),
+            others: self.spec.other_commands(),
         }
     }
 

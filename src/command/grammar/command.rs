@@ -9,7 +9,6 @@ use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions};
 
-use super::HelpSubject;
 use crate::command::settings::{self, Override, Setting};
 use crate::command::sweep::Sweep;
 
@@ -271,8 +270,8 @@ pub enum SimulatorCommand {
 /// separate cluster.
 #[derive(Clone, Debug)]
 pub enum SessionCommand {
-    /// `help [WORD]`
-    Help { about: HelpSubject },
+    /// `help [WORD]`. The words are empty, or lead to a subject of the index.
+    Help { words: String },
     /// `clear`
     ClearScreen,
     /// `timing on|off`

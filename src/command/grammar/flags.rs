@@ -98,7 +98,7 @@ pub(super) const EVENT_KINDS_NAMED: &str = "\
 const DELIMITER: Flag = option(
     "--delimiter",
     required("CHAR", ArgKind::Delimiter),
-    "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: the one that fits the first rows)",
+    "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: what fits the first rows)",
 );
 const NO_HEADER: Flag =
     switch("--no-header", "the first row is data too, and the columns are 1, 2 and so on");
@@ -185,7 +185,7 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--zipf",
         required("S", ArgKind::Exponent),
-        "makes a few keys hot: key number i gets a share of 1/i^S (try 0.99)",
+        "makes a few keys popular, or hot: key number i gets a share of 1/i^S (try 0.99)",
     ),
     option(
         "--value-size",

@@ -24,9 +24,9 @@ use super::flags::{
     ZONE, option, optional, required, switch,
 };
 use super::{
-    ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
-    InspectCommand, Need, NodeFault, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
-    TransactionCommand, listings,
+    ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, InspectCommand,
+    Need, NodeFault, OperatorCommand, SessionCommand, SimulatorCommand, Spec, TransactionCommand,
+    listings,
 };
 use crate::command::hints::USE_SIMULATOR;
 use crate::command::units::{self, whole_number};
@@ -141,6 +141,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Data, "fill", Need::Data, Writes, &[required("N", ArgKind::Count)])
         .brief("write N keys, to have data to look at")
+        .see_also(&["load FILE"])
         .flags(&[CONSISTENCY, VIA])
         .summary(
             "Writes the keys key1 to keyN with the values value1 to valueN. N is at most \
@@ -196,6 +197,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Data, "load", Need::Data, Writes, &[FILE])
         .brief("import keys from a file")
+        .see_also(&["fill N", "clients"])
         .flags(LOAD_FLAGS)
         .summary(
             "Imports keys from a file: CSV, JSON Lines, or lines with a key, a tab and a value. \
@@ -247,6 +249,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Ring, "addnode", Need::Administration, Writes, &[NEW_NODE])
         .brief("add a node, which takes over its share of the keys")
+        .see_also(&["config nodes N", "plan"])
         .on_nodes("start a node in your shell with `kvsim node PORT --join HOST:PORT`")
         .on_engines("omit `--weight`, `--zone` and `--via`, which need a simulated cluster")
         .flags(&[
@@ -270,6 +273,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Ring, "removenode", Need::Administration, Writes, &[NODE])
         .brief("remove a node, and hand its keys to the others")
+        .see_also(&["kill ID", "config nodes N"])
         .on_engines("remove one node at a time")
         .repeats(1)
         .flags(&[switch("--force", "removes dead nodes, losing keys that only they hold")])
@@ -304,6 +308,7 @@ pub static SPECS: &[Spec] = &[
         .build(build::plan),
     command(Ring, "repair", Need::Administration, Writes, &[])
         .brief("bring all replicas up to date")
+        .see_also(&["heal", "config repair D"])
         .on_engines("use `heal` or `restart`, then `wait failover`")
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
         .build(|_| Ok(Command::Operator(OperatorCommand::Repair))),
@@ -320,6 +325,7 @@ pub static SPECS: &[Spec] = &[
         .build(build::explain),
     command(Look, "nodes", Need::Inspection, Looks, &[])
         .brief("show the nodes, and what is wrong with them")
+        .see_also(&["config nodes N"])
         .aliases(&["status"])
         .summary(
             "Lists each node's state and faults, what most of the others believe of it, and its \
@@ -350,6 +356,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Look, "stats", Need::Inspection, Looks, &[])
         .brief("show operation, cache and log statistics")
+        .see_also(&["metrics"])
         .summary("Shows how many operations succeeded, and each node's cache and log.")
         .build(|_| Ok(Command::Inspect(InspectCommand::Stats))),
     command(Look, "log", Need::Time, Looks, &[NAMED_NODE, OPTIONAL_COUNT])
@@ -369,6 +376,7 @@ pub static SPECS: &[Spec] = &[
         .build(listings::log),
     command(Look, "cache", Need::Time, Looks, &[NAMED_NODE, OPTIONAL_COUNT])
         .brief("show a node's cache, and what it evicts next")
+        .see_also(&["config cache-entries N"])
         .on_nodes(INSIDE_NODES)
         .summary(
             "Lists a node's cached values, the most recently used first (10 by default). If the \
@@ -501,6 +509,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Break, "kill", Need::Faults, Writes, &[optional("ID", ArgKind::Nodes)])
         .brief("crash a node")
+        .see_also(&["pause ID", "partition ID"])
         .on_nodes("kill the node's process with `kill -9 PID` in your shell")
         .flags(KILL_FLAGS)
         .summary(
@@ -514,8 +523,8 @@ pub static SPECS: &[Spec] = &[
         .brief("start a node again from its log")
         .on_nodes("start the node again with `kvsim node PORT` in your shell")
         .summary(
-            "Starts a killed node again. It recovers from its log, which has a record for each \
-             write, ring change and vote.",
+            "Starts a killed node again. It recovers from its log, which also has its ring \
+             changes and votes.",
         )
         .example("kill node2; restart node2")
         .build(|args| Ok(Command::Operator(OperatorCommand::Restart { words: args.nodes() }))),
@@ -555,6 +564,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Break, "heal", Need::Faults, Writes, &[HEAL_SCOPE])
         .brief("end the faults")
+        .see_also(&["restart ID"])
         .summary("Ends all faults, or only network, disk or clock faults, and lists them.")
         .example("partition node1; heal")
         .build(|args| {
@@ -563,6 +573,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Break, "drop", Need::Faults, Writes, &[PERCENT])
         .brief("drop some messages")
+        .see_also(&["partition ID", "del KEY"])
         .summary("Drops this share of the messages between nodes. `drop 0%` ends the fault.")
         .example("drop 5%")
         .build(|args| {
@@ -577,6 +588,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Break, "latency", Need::Faults, Writes, &[required("SPEC", ArgKind::Latency)])
         .brief("set the delay of messages")
+        .see_also(&["slow ID Nx"])
         .summary(
             "Sets how long messages take. SPEC is a duration, or a distribution in milliseconds: \
              `uniform:FROM,TO`, `exp:RATE`, `pareto:XM,ALPHA`, `mix:P%PART+P%PART` or `file:PATH`.",
@@ -585,6 +597,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
     command(Break, "slow", Need::Faults, Writes, &[NODES, required("Nx", ArgKind::Factor)])
         .brief("slow a node down")
+        .see_also(&["latency D", "config capacity N"])
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
             "Makes a node's network and disk slower by this factor. If nodes have a capacity, it \
@@ -596,6 +609,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Break, "skew", Need::Faults, Writes, &[NODES, required("+D", ArgKind::Offset)])
         .brief("set a node's clock ahead or behind")
+        .see_also(&["clients --zipf S"])
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
             "Sets a node's clock ahead (`+400ms`) or behind (`-400ms`), and `0s` ends the fault. \
@@ -645,6 +659,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Session(SessionCommand::Watch { line: args.optional_text() }))),
     command(Time, "wait", Need::Time, Waits, &[required("failover", ArgKind::Failover)])
         .brief("wait until a failed node is replaced")
+        .see_also(&["advance D"])
         .summary(
             "On a real engine, waits until the nodes that are up agree on a leader, or on \
              primaries, that they can reach. A simulated cluster needs no failover, so 10 s of \
@@ -665,6 +680,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Time, "back", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("undo the last change")
+        .see_also(&["goto TIME"])
         .on_nodes("run `kvsim` in your shell for a simulated cluster, which can undo")
         .on_engines(REAL_TIME)
         .aliases(&["undo"])
@@ -693,8 +709,9 @@ pub static SPECS: &[Spec] = &[
         .on_engines(REAL_TIME)
         .summary(
             "Goes forward or back to a point in virtual time, even inside a request. Going back \
-             undoes the later commands, and `redo` brings them back. `clock` shows the time, which \
-             continues when you reopen a data directory.",
+             undoes the later commands, and `redo` brings them back. `goto 0` returns to the start \
+             of the session. `clock` shows the time, which continues when you reopen a data \
+             directory.",
         )
         .example("advance 5s; goto 2s")
         .build(|args| {
@@ -702,6 +719,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Time, "clients", Need::Time, Writes, &[optional("N|stop", ArgKind::Clients)])
         .brief("start clients that read and write in the background")
+        .see_also(&["clients --rate R"])
         .on_nodes("run `kvsim --engine kvsim`, which starts its own nodes")
         .flags(CLIENTS_FLAGS)
         .summary(
@@ -721,6 +739,7 @@ pub static SPECS: &[Spec] = &[
         .build(build::clients),
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")
+        .see_also(&["sweep NAME VALUE .."])
         .flags(&[switch("--yes", "replays the session in a data directory without asking")])
         .on_nodes("start each node with the flag, as in `kvsim node PORT --cache-entries 100`")
         .on_engines(
@@ -751,6 +770,7 @@ pub static SPECS: &[Spec] = &[
         .build(build::sweep),
     command(Time, "clock", Need::Time, Looks, &[])
         .brief("show the virtual time")
+        .see_also(&["skew ID +D"])
         .on_engines(REAL_TIME)
         .summary(
             "Shows the virtual time and a hash of all events. The same commands and seed always \
@@ -795,6 +815,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Learn, "benchmark", Need::Session, Looks, &[optional("OPS", ArgKind::Count)])
         .brief("measure the speed on this machine")
+        .see_also(&["clients"])
         .on_nodes("run `kvsim benchmark` in your shell")
         .summary(
             "Measures write, read and mixed workloads on a separate cluster with this session's \
@@ -824,7 +845,7 @@ pub static SPECS: &[Spec] = &[
         .example("lesson 1")
         .build(|args| Ok(Command::Session(SessionCommand::Lesson { name: args.optional_text() }))),
     command(Session, "save", Need::Session, Looks, &[FILE])
-        .brief("save the session as a page or a script")
+        .brief("save the session as a page, SVG or script")
         .on_nodes("open the address of a node in a browser to see the cluster")
         .flags(&[switch("--yes", "overwrites the file without asking")])
         .summary(
@@ -842,6 +863,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Session, "reset", Need::Session, Writes, &[])
         .brief("start again with a new cluster")
+        .see_also(&["config nodes N", "clear --data"])
         .on_nodes("use `clear --data` to delete every key")
         .flags(&[switch(
             "--yes",
@@ -859,16 +881,16 @@ pub static SPECS: &[Spec] = &[
         .example("put apple red; save apple.kvsim; source apple.kvsim")
         .build(|args| Ok(Command::Session(SessionCommand::Source { path: args.text()?.into() }))),
     command(Learn, "help", Need::Session, Looks, &[optional("WORD", ArgKind::Command)])
-        .brief("explain a command or a term")
+        .brief("explain a word, or search the help for it")
         .aliases(&["?"])
         .summary(
-            "Lists the basic commands, or explains a command or a term. `help all` lists every \
-             command and term.",
+            "Lists the basic commands, or explains a command, flag, setting, measure or term. For \
+             any other word it lists the best matches. `help all` lists every command and term.",
         )
         .example("help quorum")
         .build(|args| {
             Ok(Command::Session(SessionCommand::Help {
-                about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics),
+                words: args.optional_text().unwrap_or_default(),
             }))
         }),
     command(Session, "exit", Need::Session, Looks, &[])
@@ -901,6 +923,7 @@ const fn command(
         brief: "",
         summary: "",
         example: name,
+        see_also: &[],
         build: |args| unreachable!("the row of {} has no `build`", args.spec.name),
     }
 }
@@ -936,6 +959,10 @@ impl Spec {
 
     const fn example(self, example: &'static str) -> Spec {
         Spec { example, ..self }
+    }
+
+    const fn see_also(self, see_also: &'static [&'static str]) -> Spec {
+        Spec { see_also, ..self }
     }
 
     const fn build(self, build: fn(&mut Args) -> Result<Command, UsageError>) -> Spec {

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::command::index::HelpSubject;
 use crate::command::split::statements;
 use crate::command::{help, parse};
 
@@ -162,7 +163,7 @@ fn help_fits_a_small_terminal() {
 
         let lines = help::text(HelpSubject::Command(spec), 80);
         assert!(lines.iter().all(|line| line.len() < 80), "{}", spec.name);
-        assert!(lines.last().unwrap().starts_with("Example: "));
+        assert!(lines.iter().any(|line| line.starts_with("Example: ")), "{}", spec.name);
     }
     assert!(overview.iter().all(|line| line.len() < 80));
     assert!(help::text(HelpSubject::Basics, 40).iter().all(|line| line.len() <= 40));

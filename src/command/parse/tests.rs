@@ -4,8 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::command::grammar::{
-    BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand,
-    SimulatorCommand,
+    BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
 };
 use crate::command::split::statements;
 
@@ -116,8 +115,7 @@ fn optional_arguments() {
 
     assert!(matches!(
         parsed("help GET"),
-        Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Command(spec) }))
-            if spec.name == "get"
+        Ok(Command::Session(SessionCommand::Help { words })) if words == "GET"
     ));
 }
 
@@ -208,16 +206,12 @@ fn suggested_line_parses() {
         ("flushall", "clear --data"),
         ("fetch a -q", "get a -q"),
         ("kvsim balance --nodes 5", "balance --nodes 5"),
-        ("kvsim demo --no-pause", "demo"),
     ];
 
     for (typed, expected) in suggestions {
-        let Err(UsageError::UnknownCommand { guesses, .. }) = parsed(typed) else {
-            panic!("{typed}")
-        };
-        let meant = guesses.first().expect(typed);
-        assert_eq!(meant, expected, "{typed}: {meant}");
-        assert!(parsed(meant).is_ok(), "{typed}: {meant}");
+        let Err(UsageError::UnknownCommand { hint, .. }) = parsed(typed) else { panic!("{typed}") };
+        assert_eq!(hint, format!("did you mean `{expected}`?"), "{typed}");
+        assert!(parsed(expected).is_ok(), "{typed}");
     }
 }
 

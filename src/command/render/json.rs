@@ -35,7 +35,9 @@ use super::ring_change::zone_warning;
 use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
-use crate::command::grammar::{HelpSubject, SPECS, Spec};
+use crate::command::grammar::{SPECS, Spec};
+use crate::command::index;
+use crate::command::index::HelpSubject;
 use crate::command::measures::{MEASURES, Measure};
 use crate::command::response::{
     Comparison, KeyResult, LoadReport, NodeResult, ReplayReport, Response, SettingChange,
@@ -723,7 +725,26 @@ fn help(subject: HelpSubject) -> Value {
         HelpSubject::Topic(topic) => {
             json!({ "names": topic.names, "text": topic.text, "example": topic.example })
         }
+        HelpSubject::Setting(setting) => {
+            json!({ "name": setting.name, "usage": setting.usage(), "summary": setting.help })
+        }
+        HelpSubject::Group(group) => {
+            let specs = SPECS.iter().filter(|spec| spec.group == group);
+            json!({ "commands": specs.map(command_help).collect::<Value>() })
+        }
+        HelpSubject::Flag(name) => {
+            let uses = index::commands_with(name)
+                .map(|(spec, flag)| json!({ "name": spec.name, "summary": flag.summary }));
+            json!({ "flag": name, "commands": uses.collect::<Value>() })
+        }
+        HelpSubject::Measure(measure) => json!({ "measures": [measure_help(measure)] }),
         HelpSubject::Measures => json!({ "measures": list(MEASURES, measure_help) }),
+        HelpSubject::Page(page) => json!({ "page": page.name, "summary": page.about }),
+        HelpSubject::Matches(entries) => {
+            let entries = entries.into_iter().flatten();
+            let matches = entries.map(|it| json!({ "usage": it.usage, "summary": it.summary }));
+            json!({ "matches": matches.collect::<Value>() })
+        }
         HelpSubject::Basics | HelpSubject::Engine | HelpSubject::Everything => {
             json!({ "commands": list(SPECS, command_help) })
         }

@@ -4,8 +4,9 @@ use kvsim_sim::api::LogRecord;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use super::*;
-use crate::command::grammar::{self, HelpSubject, SPECS};
+use crate::command::grammar::{self, SPECS};
 use crate::command::help;
+use crate::command::index::HelpSubject;
 use crate::command::split::statements;
 use crate::command::{Response, execute, parse};
 

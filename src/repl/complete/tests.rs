@@ -94,7 +94,7 @@ fn help_completes_words_that_it_explains() {
     assert_eq!(offered("help leader"), ["leader"]);
     assert_eq!(offered("tombs"), [""; 0]);
     for word in offered("help ") {
-        assert!(grammar::HelpSubject::find(&word).is_some(), "{word}");
+        assert!(crate::command::index::HelpSubject::find(&word).is_some(), "{word}");
     }
 }
 

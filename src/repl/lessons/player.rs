@@ -27,9 +27,7 @@ use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use super::chapters::{self, AllowedCommand, Chapter, ChapterStep as Step, Exercise};
 use super::goal::{Baseline, GoalStatus};
 use super::{ExerciseGoal, LESSON_SEED, MAX_WIDTH, checkbox};
-use crate::command::grammar::{
-    self, HelpSubject, SessionCommand, SimulatorCommand, TransactionCommand,
-};
+use crate::command::grammar::{self, SessionCommand, SimulatorCommand, TransactionCommand};
 use crate::command::wrap::{flow, fold};
 use crate::command::{
     Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError,
@@ -153,7 +151,7 @@ impl Lesson {
         });
         let asks_for_help = matches!(
             input.command(),
-            Some(Command::Session(SessionCommand::Help { about: HelpSubject::Basics }))
+            Some(Command::Session(SessionCommand::Help { words })) if words.is_empty()
         );
         let outcome = console.run(&mut self.simulation, input, driver)?;
         // Show the statement's output now, because the lesson's next steps may take long.

@@ -78,22 +78,61 @@ fn guessed_line_is_accepted() {
 }
 
 #[test]
-fn line_that_would_fail_is_not_offered() {
-    for (slip, similar) in [
-        ("pt a", "put"),
-        ("stop", "kill"),
-        ("stop clients", "kill"),
-        ("crash node9", "kill"),
-        ("isolate all", "partition"),
-        ("exec", "commit"),
-        ("network slow", "latency"),
-        ("setex a 5", "put"),
+fn line_that_does_not_parse_gets_the_usage() {
+    for (slip, usage) in [
+        ("pt a", "put KEY VALUE"),
+        ("isolate", "partition A,B [| C]"),
+        ("setex a 5", "put KEY VALUE --ttl Ns"),
+        ("kvsim demo --no-pause", "demo [N]"),
     ] {
-        assert_eq!(hint(slip), format!("type `help {similar}` to see a similar command"), "{slip}");
+        assert_eq!(hint(slip), format!("did you mean `{usage}`?"), "{slip}");
     }
+}
 
-    let (_, errors) = typed(&["swich t1"]);
-    assert!(errors[0]["message"].as_str().expect("a message").contains("`help switch`"));
+#[test]
+fn natural_guess_leads_somewhere() {
+    for (guess, lead) in [
+        ("faults", "`help faults`"),
+        ("powerloss", "`kill --power-loss`"),
+        ("top", "`watch`"),
+        ("compact", "`help compaction`"),
+        ("freeze node1", "`pause node1`"),
+        ("delay 5ms", "`latency 5ms`"),
+        ("retry", "`clients --retries N`"),
+        ("load 100", "`fill N`"),
+        ("reset --nodes 6", "`config nodes N`"),
+        ("latency node1 80ms", "`slow ID Nx`"),
+        ("scale 6", "`config nodes 6`"),
+    ] {
+        assert!(hint(guess).contains(lead), "{guess}: {}", hint(guess));
+    }
+}
+
+#[test]
+fn refused_switch_alone_changes_nothing_without_a_transaction() {
+    assert!(accepts_put_after(&["switch t1"]));
+    assert!(accepts_put_after(&["switch a b"]));
+    assert!(accepts_put_after(&["switch t1", "kill node1", "back"]));
+    assert!(!accepts_put_after(&["switch t1; get a"]));
+    assert!(!text(&run("switch t1\nput a 1", &[]).stdout).contains("PUT"));
+
+    let (_, errors) = typed(&["begin t1", "put a 1", "switch", "switch t2", "commit t1"]);
+    assert_eq!(errors.last().expect("an error")["code"], "KV-E141");
+}
+
+#[test]
+fn shell_hint_keeps_what_the_command_is_for() {
+    for (words, lead) in [
+        ("setnx lock me", "`kvsim put KEY VALUE --if-absent`"),
+        ("decr stock", "`kvsim incr KEY -1`"),
+        ("flushall", "`clear --data`"),
+        ("expire a 5", "`kvsim help ttl`"),
+        ("put cert -----BEGIN", "put `--` before it"),
+    ] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let output = kvsim(directory.path()).args(words.split(' ')).output().expect("the program");
+        assert!(text(&output.stderr).contains(lead), "{words}: {output:?}");
+    }
 }
 
 #[test]
@@ -103,11 +142,23 @@ fn usage_hint_fits_the_slip() {
         ("explain put name Alice B Johnson", "quote the value: \"Alice B Johnson\""),
         ("set a 1 EX 5", "did you mean `put a 1 --ttl 5s`?"),
         ("get a b", "use `mget` for several keys, or quote the key"),
-        ("slow node2", "usage: slow ID .. Nx, as in `slow node2 10x`"),
+        ("advance", "usage: advance D, as in `advance 5s`"),
         ("put a 1 --ttl 5", "usage: put KEY VALUE --ttl D"),
         ("put a 1 --ttl", "see `help put`"),
-        ("clients many", "usage: clients [N|stop]"),
+        ("clients many", "usage: clients [N|stop]; see also `clients --rate R`"),
     ] {
         assert_eq!(hint(slip), expected, "{slip}");
+    }
+}
+
+#[test]
+fn guesses_about_load_lead_to_its_flags() {
+    for (guess, lead) in [
+        ("config retries 3", "`clients --retries"),
+        ("sweep retries 0 3", "`clients --retries"),
+        ("clients 500/s", "`clients --rate R`"),
+        ("poweroff", "`kill --power-loss`"),
+    ] {
+        assert!(hint(guess).contains(lead), "{guess}: {}", hint(guess));
     }
 }

@@ -1,8 +1,12 @@
 //! Every text of `help`, every error of the grammar, completions and man pages, as a person sees
 //! them.
 
-use kvsim::command::grammar::{HelpSubject, SPECS, find as find_spec};
+use std::collections::BTreeSet;
+
+use kvsim::command::grammar::{Need, SPECS, find as find_spec};
 use kvsim::command::help::text as help_text;
+use kvsim::command::index::HelpSubject;
+use kvsim::command::index::{self, INDEX};
 use kvsim::command::parse;
 use kvsim::command::settings::{Change, SETTINGS};
 use kvsim::command::split::statements;
@@ -22,6 +26,67 @@ fn each_command() {
     let all: Vec<String> =
         SPECS.iter().map(|spec| help_text(HelpSubject::Command(spec), 80).join("\n")).collect();
     insta::assert_snapshot!(all.join("\n\n--------\n\n"));
+}
+
+/// Returns the text of `help WORDS` on one line.
+fn help_for(words: &str) -> String {
+    let subject = HelpSubject::find(words).unwrap_or_else(|| panic!("no help for {words}"));
+    help_text(subject, 80).join(" ").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn help_for_every_name_has_that_name() {
+    assert!(INDEX.len() > 200);
+    for name in index::names() {
+        assert!(help_for(name).to_lowercase().contains(name), "{name}: {}", help_for(name));
+        let lines = help_text(HelpSubject::find(name).unwrap(), 80);
+        assert!(lines.iter().all(|line| line.chars().count() < 80), "{lines:#?}");
+    }
+}
+
+#[test]
+fn help_answers_the_question() {
+    for (words, beginning) in [
+        ("latency", "latency SPEC"),
+        ("capacity", "With `config capacity N`"),
+        ("shed", "config shed"),
+        ("faults", "Inject faults kill"),
+        ("retries", "clients --retries N"),
+        ("--ttl", "put|mput|explain --ttl D"),
+        ("power loss", "kill --power-loss"),
+        ("MissCost", "config miss-cost"),
+        ("p99.9", "p999"),
+        ("planning", "Run `kvsim guide planning`"),
+        ("top", "watch"),
+        ("node", "nodes"),
+        ("compact", "A log consists of"),
+        ("freezing", "Nothing has this name. The best matches are: pause ID"),
+    ] {
+        assert!(help_for(words).starts_with(beginning), "{words}: {}", help_for(words));
+    }
+    assert!(HelpSubject::find("xyzzy").is_none());
+}
+
+#[test]
+fn see_also_names_commands() {
+    for line in SPECS.iter().flat_map(|spec| spec.see_also) {
+        let words: Vec<_> = line.split(' ').collect();
+        assert!(find_spec(words[0]).is_some(), "{line}");
+        assert!(words[0] != "config" || SETTINGS.iter().any(|it| it.name == words[1]), "{line}");
+    }
+}
+
+#[test]
+fn no_two_commands_share_a_description() {
+    let briefs: BTreeSet<_> = SPECS.iter().map(|spec| spec.brief).collect();
+    assert_eq!(briefs.len(), SPECS.len());
+
+    for listing in [printed("help all"), printed("man")] {
+        let listing = listing.replace('\\', "").split_whitespace().collect::<Vec<_>>().join(" ");
+        for spec in SPECS.iter().filter(|spec| spec.need == Need::Data) {
+            assert!(listing.contains(&spec.brief[1..]), "{}: {listing}", spec.name);
+        }
+    }
 }
 
 #[test]

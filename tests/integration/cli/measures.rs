@@ -291,7 +291,7 @@ fn change_time_is_that_of_the_last_change() {
 #[test]
 fn help_lists_every_measure() {
     let help = text(&run("help measures", &[]).stdout);
-    let (replies, _) = json("help hit_rate", &[]);
+    let (replies, _) = json("help measures", &[]);
     let (_, for_goals) = help.split_once("For the goals of lessons").unwrap();
     assert!(for_goals.contains("  faults ") && !for_goals.contains("  lost_writes "), "{help}");
     for (index, measure) in MEASURES.iter().enumerate() {

@@ -2,7 +2,8 @@
 //! cases.
 
 use kvsim::command::Response;
-use kvsim::command::grammar::{HelpSubject, SPECS};
+use kvsim::command::grammar::SPECS;
+use kvsim::command::index::HelpSubject;
 use kvsim::command::render::json::render as render_json;
 use kvsim::command::render::text::{render as render_text, render_with};
 use kvsim::command::render::{TextStyle, TimeBase};
@@ -439,6 +440,7 @@ fn simulated_answers() -> Vec<(&'static str, Response)> {
         (
             "restart",
             Response::Admin(AdminResult::Restarted(RestartReport {
+                writes: 2,
                 node: "node2".to_owned(),
                 records: 214,
                 lost_writes: 0,
@@ -474,6 +476,7 @@ fn simulated_answers() -> Vec<(&'static str, Response)> {
         (
             "heal",
             Response::Healed(HealReport {
+                conflict_count: 0,
                 ended: vec![partition(true), Fault::Skew { node: "node2".to_owned(), us: 1_500 }],
                 conflicts: Vec::new(),
                 notes: vec!["node3 is down: restart node3 brings it back".to_owned()],

@@ -117,7 +117,7 @@ fn read_or_mistake_creates_nothing() {
         ("gte a", 2, "`kvsim get KEY`"),
         ("delete a", 2, "`kvsim del KEY ..`"),
         ("kill node1", 2, "type `kill` at the prompt"),
-        ("flushall", 2, "type `clear` at the prompt"),
+        ("flushall", 2, "type `clear --data` at the prompt"),
         ("get a --json", 2, "`--format json`"),
         ("del a --ttl 1", 2, "see `kvsim help del`"),
         ("--raw get a", 2, "omit it"),

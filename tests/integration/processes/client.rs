@@ -324,7 +324,7 @@ fn simulator_only_commands_suggest_alternatives() {
     let answers = cli::text(&output.stdout);
     let instead = "needs a simulated cluster.\nhint: kill the node's process with `kill -9 PID`";
     assert!(answers.contains(instead), "{answers}");
-    assert!(answers.contains("Simulated only: cache, log, addnode, kill, restart, "), "{answers}");
+    assert!(answers.contains("Simulated only: addnode, benchmark, clients, kill, "), "{answers}");
     assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
 
