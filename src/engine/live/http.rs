@@ -236,7 +236,7 @@ impl HttpClient {
             // ureq closes the connection after a timeout.
             let request =
                 NodeRequest { step_timeout: Some(timeout), ..request.connecting_within(timeout) };
-            return send_once(&self.workers.borrow().agent, node, &request);
+            return send_once(&self.workers.borrow().pools[0], node, &request);
         }
         self.send_all(vec![(node, request, timeout)]).swap_remove(0)
     }
@@ -250,14 +250,17 @@ impl HttpClient {
         let started = self.now();
         let (sender, receiver) = channel();
         let mut workers = self.workers.borrow_mut();
-        let mut deadlines = Vec::new();
-        for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
-            deadlines.push(started + timeout);
+        let deadlines: Vec<_> = requests.iter().map(|(.., timeout)| started + *timeout).collect();
+
+        // Neighbouring threads share a pool, which then needs connections to few nodes.
+        let mut requests: Vec<_> = requests.into_iter().enumerate().collect();
+        requests.sort_by_key(|(_, (node, ..))| &node.address);
+        for (thread, (index, (node, request, timeout))) in requests.into_iter().enumerate() {
             let sender = sender.clone();
             let node = node.clone();
             let request = request.connecting_within(timeout);
             if !self.is_interrupted() {
-                workers.run(index, move |agent| {
+                workers.run(thread, move |agent| {
                     let result = send_once(agent, &node, &request);
                     // The receiver is gone after a timeout or Ctrl-C.
                     let _ = sender.send((index, result));
@@ -284,7 +287,8 @@ impl HttpClient {
         // Close the connections of abandoned requests before returning. Otherwise a slow node could
         // start such a request after the client's next one.
         if results.iter().any(Option::is_none) {
-            std::mem::replace(&mut *workers, Workers::new()).agent.shutdown();
+            let abandoned = std::mem::replace(&mut *workers, Workers::new());
+            abandoned.pools.into_iter().for_each(Agent::shutdown);
         }
         workers.threads.truncate(MAX_BATCH);
 
@@ -300,9 +304,9 @@ impl HttpClient {
 /// The threads that send a client's requests, and their connections.
 #[derive(Debug)]
 struct Workers {
-    /// The connection pool. It checks connections before reuse, and closes idle ones before the
-    /// node would.
-    agent: Agent,
+    /// A pool checks its connections before reuse, and closes idle ones before the node would. Each
+    /// request locks it for a time that is quadratic in its size, so there are several.
+    pools: [Agent; POOLS],
     /// Each thread's queue, holding at most one job. Dropping it ends the thread.
     threads: Vec<Sender<Job>>,
 }
@@ -311,17 +315,20 @@ type Job = Box<dyn FnOnce(&Agent) + Send>;
 
 impl Workers {
     fn new() -> Workers {
-        let config = peer_config(WORKER_STEP_TIMEOUT)
-            .max_idle_connections(MAX_IDLE_CONNECTIONS)
-            .max_idle_connections_per_host(MAX_BATCH);
-        Workers { agent: connecting::agent(config), threads: Vec::new() }
+        let pool = |_| {
+            let config = peer_config(WORKER_STEP_TIMEOUT)
+                .max_idle_connections(MAX_IDLE_CONNECTIONS / POOLS)
+                .max_idle_connections_per_host(THREADS_PER_POOL);
+            connecting::agent(config)
+        };
+        Workers { pools: std::array::from_fn(pool), threads: Vec::new() }
     }
 
     /// Hands a job to the thread with this index, and starts that thread if need be.
     fn run(&mut self, index: usize, job: impl FnOnce(&Agent) + Send + 'static) {
         while self.threads.len() <= index {
             let (queue, jobs) = channel::<Job>();
-            let agent = self.agent.clone();
+            let agent = self.pools[self.threads.len() / THREADS_PER_POOL % POOLS].clone();
             thread::spawn(move || jobs.iter().for_each(|job| job(&agent)));
             self.threads.push(queue);
         }
@@ -393,6 +400,8 @@ const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 pub(crate) const MAX_BATCH: usize = 64;
 /// More than a batch needs, because each batch is spread differently over the nodes.
 const MAX_IDLE_CONNECTIONS: usize = 96;
+const POOLS: usize = 4;
+const THREADS_PER_POOL: usize = MAX_BATCH / POOLS;
 /// A worker's timeout for each step of a request. It is longer than the ring change timeout.
 const WORKER_STEP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(130);
 /// The maximum response size: enough for the largest value or a page of keys.
