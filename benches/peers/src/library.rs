@@ -94,6 +94,7 @@ impl Work {
         let directory = tempfile::tempdir()?;
         let (store, load, open) = self.load_and_open::<S>(directory.path())?;
 
+        store.prepare_for_gets()?;
         // This fills the cache.
         self.get_all(&store, |number| number)?;
         wait_until_idle();
@@ -103,6 +104,7 @@ impl Work {
         drop(store);
 
         let store = S::open(directory.path(), SMALL_CACHE)?;
+        store.prepare_for_gets()?;
         wait_until_idle();
         let uncached_gets = self.get_all(&store, any_key)?;
 

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use fjall::config::PinningPolicy;
 use kvsim_core::SyncPolicy;
 use redb::{ReadableDatabase, ReadableTable};
 
@@ -22,6 +23,11 @@ pub trait Store: Sync + Sized {
 
     /// Writes some pairs. They survive the end of the process, but need not be synced.
     fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()>;
+
+    /// Brings the store into the state in which it reads fastest.
+    fn prepare_for_gets(&self) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns a function like [`Store::has`], for many calls on one thread.
     fn reader(&self) -> Result<impl Fn(&[u8], &[u8]) -> Result<bool>>;
@@ -64,8 +70,21 @@ impl Store for Fjall {
 
     fn open(directory: &Path, cache_bytes: usize) -> Result<Self> {
         let database = fjall::Database::builder(directory).cache_size(cache_bytes as u64).open()?;
-        let keyspace = database.keyspace("data", fjall::KeyspaceCreateOptions::default)?;
+        // kvsim keeps its whole index in memory too. By default a small cache has no room for the
+        // filters, and fjall reads one again for each get, which makes it many times slower.
+        let options = || {
+            fjall::KeyspaceCreateOptions::default()
+                .filter_block_pinning_policy(PinningPolicy::all(true))
+                .index_block_pinning_policy(PinningPolicy::all(true))
+        };
+        let keyspace = database.keyspace("data", options)?;
         Ok(Fjall { keyspace, database })
+    }
+
+    /// Otherwise each get first searches a large skip list, and then several tables.
+    fn prepare_for_gets(&self) -> Result<()> {
+        self.keyspace.rotate_memtable_and_wait()?;
+        Ok(self.keyspace.major_compact()?)
     }
 
     fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
