@@ -54,14 +54,28 @@ pub struct Entry {
     pub usage: String,
     /// What it is, in a line or two.
     pub summary: &'static str,
+    /// Every unknown word of a script is compared with these, so they are made once.
+    stems: Stems,
+}
+
+#[derive(Debug)]
+struct Stems {
+    whole_names: Vec<String>,
+    parts_of_names: Vec<String>,
+    summary: Vec<String>,
 }
 
 /// All entries. Of two with the same name, the earlier one wins.
 pub static INDEX: LazyLock<Vec<Entry>> = LazyLock::new(|| {
     let mut index = Vec::new();
     let mut add = |names: &[&str], subject, usage: String, summary| {
+        let stems = Stems {
+            whole_names: names.iter().map(|name| whole_stem(name)).collect(),
+            parts_of_names: names.iter().flat_map(|name| stems(name)).collect(),
+            summary: stems(summary).collect(),
+        };
         let names = names.iter().map(|name| name.to_string()).collect();
-        index.push(Entry { names, subject, usage, summary });
+        index.push(Entry { names, subject, usage, summary, stems });
     };
 
     for spec in SPECS {
@@ -141,12 +155,10 @@ pub(crate) fn commands_with(name: &str) -> impl Iterator<Item = (&'static Spec, 
 /// Returns the entry with this name, or else with one that differs only in its punctuation
 /// or its ending.
 pub(crate) fn named(word: &str) -> Option<&'static Entry> {
-    let find = |is_match: &dyn Fn(&str) -> bool| {
-        INDEX.iter().find(|entry| entry.names.iter().any(|name| is_match(name)))
-    };
+    let has_name = |entry: &&Entry| entry.names.iter().any(|name| name.eq_ignore_ascii_case(word));
     let wanted = whole_stem(word);
-    find(&|name| name.eq_ignore_ascii_case(word))
-        .or_else(|| find(&|name| !wanted.is_empty() && whole_stem(name) == wanted))
+    let has_stem = |entry: &&Entry| !wanted.is_empty() && entry.stems.whole_names.contains(&wanted);
+    INDEX.iter().find(has_name).or_else(|| INDEX.iter().find(has_stem))
 }
 
 /// Looks for words in the names and the summaries, as `apropos` does. Returns the best entries.
@@ -172,14 +184,14 @@ pub(crate) fn search(words: &str) -> Vec<&'static Entry> {
 impl Entry {
     /// Rates how well the stem of a word describes the entry. A name counts more than a summary.
     fn score(&self, wanted: &str) -> u32 {
-        let is_match = |stem: String| {
+        let is_match = |stem: &String| {
             let begins_it = wanted.len() > MIN_LETTERS && stem.starts_with(wanted);
-            let is_first_part = stem.len() >= MIN_PART && wanted.starts_with(&stem);
+            let is_first_part = stem.len() >= MIN_PART && wanted.starts_with(stem);
             stem == wanted || begins_it || is_first_part
         };
-        let names = self.names.iter();
-        let mut name_stems = names.flat_map(|name| stems(name).chain([whole_stem(name)]));
-        2 * u32::from(name_stems.any(is_match)) + u32::from(stems(self.summary).any(is_match))
+        let Stems { whole_names, parts_of_names, summary } = &self.stems;
+        let is_in_name = whole_names.iter().chain(parts_of_names).any(is_match);
+        2 * u32::from(is_in_name) + u32::from(summary.iter().any(is_match))
     }
 }
 
