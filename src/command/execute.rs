@@ -418,7 +418,10 @@ fn pass_real_time(
             if !store.wait(duration, &mut |waited| report_progress(waited, duration)) {
                 return Err(CommandError::Stopped { command: "advance", detail: String::new() });
             }
-            Response::Store(StoreResponse::Waited { duration, clients: store.take_sample() })
+            Response::Store(StoreResponse::Waited {
+                duration,
+                clients: store.take_sample().map(Box::new),
+            })
         }
         SimulatorCommand::WaitFailover => {
             Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut report_progress)?))

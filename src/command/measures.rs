@@ -30,7 +30,23 @@ pub struct Measure {
     /// Its name in a sentence, such as an item of an exercise's checklist.
     pub(crate) label: &'static str,
     pub(crate) period: Period,
+    /// The requests behind a rate or a percentile.
+    pub(crate) sample: Option<Sample>,
     read: fn(&Reading) -> Option<f64>,
+}
+
+/// The requests from which a measure is computed.
+#[derive(Debug)]
+pub(crate) struct Sample {
+    /// With fewer, the value is too much a matter of chance for the goal of an exercise.
+    pub needed: u64,
+    count: fn(&Reading) -> Option<u64>,
+}
+
+impl Sample {
+    pub fn count(&self, reading: &Reading) -> u64 {
+        (self.count)(reading).unwrap_or(0)
+    }
 }
 
 impl Measure {

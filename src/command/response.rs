@@ -392,7 +392,7 @@ pub enum StoreResponse {
     /// `resume`
     Resumed(String),
     /// `advance`
-    Waited { duration: Duration, clients: Option<ClientsSample> },
+    Waited { duration: Duration, clients: Option<Box<ClientsSample>> },
     /// `wait failover`
     Settled(FailoverReport),
 }

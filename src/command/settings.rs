@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kvsim_core::types::MAX_NODES;
-use kvsim_sim::api::ClusterConfig;
+use kvsim_sim::api::{Capacity, ClusterConfig};
 
 pub use self::table::SETTINGS;
 pub use self::value::SettingValue;
@@ -109,6 +109,14 @@ impl Setting {
     /// Parses a value of this setting. An error says what was expected.
     pub fn parse(&'static self, text: &str) -> Result<Override, String> {
         Ok(Override { setting: self, edit: (self.parse)(text)? })
+    }
+
+    /// Returns the value that `text` would give this setting, on any cluster.
+    pub(crate) fn parse_value(&self, text: &str) -> Result<SettingValue, String> {
+        // The parts of a capacity cannot be set without one.
+        let mut config = ClusterConfig { capacity: Some(Capacity::new(1)), ..defaults() };
+        (self.parse)(text)?(&mut config);
+        Ok(self.value(&config))
     }
 
     pub fn value(&self, config: &ClusterConfig) -> SettingValue {

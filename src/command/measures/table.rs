@@ -4,7 +4,7 @@ use kvsim_core::protocol::hints::HintOutcome;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{CacheReads, InFlightReport, OperationKind};
 
-use super::{Measure, Period, Reading, Role, Unit};
+use super::{Measure, Period, Reading, Role, Sample, Unit};
 
 /// All measures. Programs may rely on the order of a sweep's columns, so a new one goes last.
 pub static MEASURES: &[Measure] = &[
@@ -15,6 +15,7 @@ pub static MEASURES: &[Measure] = &[
         label: "successful requests per second",
         role: Role::Outcome,
         period: Period::Clients,
+        sample: Some(Sample { needed: FOR_RATE, count: ended }),
         read: |run| Some(run.sample()?.goodput()),
     },
     Measure {
@@ -24,19 +25,28 @@ pub static MEASURES: &[Measure] = &[
         label: "requests with an error",
         role: Role::Outcome,
         period: Period::Clients,
+        sample: Some(Sample { needed: FOR_RATE, count: ended }),
         read: |run| run.sample()?.error_percent(),
     },
     Measure {
         role: Role::Outcome,
-        ..latency("p50", "median latency", "The median latency of the clients' successes.", |run| {
-            run.sample()?.latencies.p50.map(micros)
-        })
+        ..latency(
+            "p50",
+            "median latency",
+            "The median latency of the clients' successes.",
+            Sample { needed: FOR_RATE, count: successes },
+            |run| run.sample()?.latencies.p50.map(micros),
+        )
     },
     Measure {
         role: Role::Outcome,
-        ..latency("p99", "p99 latency", "The 99th percentile of their latency.", |run| {
-            run.sample()?.latencies.p99.map(micros)
-        })
+        ..latency(
+            "p99",
+            "p99 latency",
+            "The 99th percentile of their latency.",
+            Sample { needed: FOR_P99, count: successes },
+            |run| run.sample()?.latencies.p99.map(micros),
+        )
     },
     Measure {
         name: "hit_rate",
@@ -45,6 +55,10 @@ pub static MEASURES: &[Measure] = &[
         label: "cache hit rate",
         role: Role::Outcome,
         period: Period::Clients,
+        sample: Some(Sample {
+            needed: FOR_RATE,
+            count: |run| run.reads().map(|it| it.cache.hits + it.cache.misses),
+        }),
         read: |run| {
             let CacheReads { hits, misses, .. } = run.reads()?.cache;
             percentage(hits, hits + misses)
@@ -57,6 +71,7 @@ pub static MEASURES: &[Measure] = &[
         label: "share of stale reads",
         role: Role::Outcome,
         period: Period::Clients,
+        sample: Some(Sample { needed: FOR_RATE, count: |run| Some(run.reads()?.successes) }),
         read: |run| {
             let reads = run.reads()?;
             percentage(reads.stale, reads.successes)
@@ -70,6 +85,7 @@ pub static MEASURES: &[Measure] = &[
         label: "lost updates",
         role: Role::Anomaly,
         period: Period::Clients,
+        sample: None,
         read: |run| Some(run.cluster.inspect().workload().increments()?.lost()? as f64),
     },
     Measure {
@@ -79,6 +95,7 @@ pub static MEASURES: &[Measure] = &[
         label: "share of keys without a quorum",
         role: Role::Outcome,
         period: Period::Present,
+        sample: None,
         read: |run| percentage(run.availability().no_quorum, run.availability().keys),
     },
     Measure {
@@ -88,6 +105,7 @@ pub static MEASURES: &[Measure] = &[
         label: "load of the fullest node",
         role: Role::Outcome,
         period: Period::Present,
+        sample: None,
         read: |run| {
             let stats = run.cluster.inspect().stats();
             if stats.copies > 0 { Some(stats.max_over_mean) } else { None }
@@ -116,27 +134,48 @@ pub static MEASURES: &[Measure] = &[
         Some(run.metrics().anomalies.conflicts as f64)
     }),
     // More about the clients.
-    latency("mean", "mean latency", "The mean latency of the clients' successes.", |run| {
-        run.sample()?.latencies.mean.map(micros)
-    }),
-    latency("p999", "p99.9 latency", "The 99.9th percentile of their latency.", |run| {
-        run.sample()?.latencies.p999.map(micros)
-    }),
-    latency("read_p50", "median latency of reads", "The median latency of their reads.", |run| {
-        run.sample()?.reads.p50.map(micros)
-    }),
-    latency("read_p99", "p99 latency of reads", "The 99th percentile of that latency.", |run| {
-        run.sample()?.reads.p99.map(micros)
-    }),
+    latency(
+        "mean",
+        "mean latency",
+        "The mean latency of the clients' successes.",
+        Sample { needed: FOR_RATE, count: successes },
+        |run| run.sample()?.latencies.mean.map(micros),
+    ),
+    latency(
+        "p999",
+        "p99.9 latency",
+        "The 99.9th percentile of their latency.",
+        Sample { needed: FOR_P999, count: successes },
+        |run| run.sample()?.latencies.p999.map(micros),
+    ),
+    latency(
+        "read_p50",
+        "median latency of reads",
+        "The median latency of their reads.",
+        Sample { needed: FOR_RATE, count: successful_reads },
+        |run| run.sample()?.reads.p50.map(micros),
+    ),
+    latency(
+        "read_p99",
+        "p99 latency of reads",
+        "The 99th percentile of that latency.",
+        Sample { needed: FOR_P99, count: successful_reads },
+        |run| run.sample()?.reads.p99.map(micros),
+    ),
     latency(
         "write_p50",
         "median latency of writes",
         "The median latency of their writes.",
+        Sample { needed: FOR_RATE, count: successful_writes },
         |run| run.sample()?.writes.p50.map(micros),
     ),
-    latency("write_p99", "p99 latency of writes", "The 99th percentile of that latency.", |run| {
-        run.sample()?.writes.p99.map(micros)
-    }),
+    latency(
+        "write_p99",
+        "p99 latency of writes",
+        "The 99th percentile of that latency.",
+        Sample { needed: FOR_P99, count: successful_writes },
+        |run| run.sample()?.writes.p99.map(micros),
+    ),
     Measure {
         name: "attempts",
         unit: Unit::PerSecond,
@@ -144,6 +183,7 @@ pub static MEASURES: &[Measure] = &[
         label: "attempts per second",
         role: Role::Detail,
         period: Period::Clients,
+        sample: Some(Sample { needed: FOR_RATE, count: ended }),
         read: |run| Some(run.sample()?.attempt_rate()),
     },
     // The session.
@@ -209,6 +249,7 @@ pub static MEASURES: &[Measure] = &[
         label: "share of keys without a running copy",
         role: Role::Detail,
         period: Period::Present,
+        sample: None,
         read: |run| percentage(run.availability().no_copy, run.availability().keys),
     },
     Measure {
@@ -218,6 +259,7 @@ pub static MEASURES: &[Measure] = &[
         label: "largest share of the ring",
         role: Role::Detail,
         period: Period::Present,
+        sample: None,
         read: |run| {
             let owners = run.cluster.inspect().ring().owners;
             owners.iter().map(|owner| 100.0 * owner.primary).reduce(f64::max)
@@ -263,13 +305,28 @@ pub static MEASURES: &[Measure] = &[
     ),
 ];
 
+/// With so many requests, a share has a standard error of at most five points.
+const FOR_RATE: u64 = 100;
+/// With so many, ten requests lie beyond the percentile.
+const FOR_P99: u64 = 1_000;
+const FOR_P999: u64 = 10_000;
+
 type Text = &'static str;
 type ReadFn = fn(&Reading) -> Option<f64>;
 
 /// Returns a count of the events of the whole session.
 const fn total(name: Text, label: Text, sentence: Text, read: ReadFn) -> Measure {
     let period = Period::Session;
-    Measure { name, unit: Unit::Count, sentence, label, role: Role::Detail, period, read }
+    Measure {
+        name,
+        unit: Unit::Count,
+        sentence,
+        label,
+        role: Role::Detail,
+        period,
+        sample: None,
+        read,
+    }
 }
 
 /// Like [`total`], for events that are wrong results.
@@ -283,13 +340,34 @@ const fn gauge(name: Text, label: Text, sentence: Text, read: ReadFn) -> Measure
 }
 
 /// Returns a latency of the clients.
-const fn latency(name: Text, label: Text, sentence: Text, read: ReadFn) -> Measure {
-    Measure { unit: Unit::Micros, period: Period::Clients, ..total(name, label, sentence, read) }
+const fn latency(name: Text, label: Text, sentence: Text, sample: Sample, read: ReadFn) -> Measure {
+    Measure {
+        unit: Unit::Micros,
+        period: Period::Clients,
+        sample: Some(sample),
+        ..total(name, label, sentence, read)
+    }
 }
 
 /// Returns the time that the cluster took after the last event of some kind.
 const fn reaction(name: Text, label: Text, sentence: Text, read: ReadFn) -> Measure {
     Measure { unit: Unit::Micros, period: Period::Present, ..total(name, label, sentence, read) }
+}
+
+fn ended(run: &Reading) -> Option<u64> {
+    run.sample().map(|sample| sample.successes + sample.failures)
+}
+
+fn successes(run: &Reading) -> Option<u64> {
+    Some(run.sample()?.latencies.count)
+}
+
+fn successful_reads(run: &Reading) -> Option<u64> {
+    Some(run.sample()?.reads.count)
+}
+
+fn successful_writes(run: &Reading) -> Option<u64> {
+    Some(run.sample()?.writes.count)
 }
 
 fn micros(duration: Duration) -> f64 {

@@ -36,7 +36,7 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
         StoreResponse::Resumed(name) => {
             line(format!("{name} is up."), with_unknown(("node", name.clone().into()), &["waited"]))
         }
-        StoreResponse::Waited { duration, clients } => waited(*duration, clients.as_ref()),
+        StoreResponse::Waited { duration, clients } => waited(*duration, clients.as_deref()),
         StoreResponse::Settled(report) => settled(report),
     }
 }

@@ -291,6 +291,9 @@ pub struct FromWarmup {
 /// The latencies of some successes. All are `None` if there was none.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Latencies {
+    /// The number of requests that they describe.
+    #[serde(skip)]
+    pub count: u64,
     /// The mean.
     #[serde(skip)]
     pub mean: Option<Duration>,

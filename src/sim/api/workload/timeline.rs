@@ -259,7 +259,9 @@ impl Timeline {
 }
 
 fn latencies(successes: &OpStats) -> Latencies {
+    let [count, ..] = successes.counts;
     Latencies {
+        count,
         mean: successes.mean(),
         p50: successes.quantile(0.5),
         p99: successes.quantile(0.99),

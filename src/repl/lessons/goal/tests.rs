@@ -1,0 +1,149 @@
+use std::sync::Arc;
+
+use kvsim_sim::cluster::{Backing, ClusterConfig};
+
+use super::*;
+use crate::command::measures::{MEASURES, Period, Unit};
+use crate::command::settings::SETTINGS;
+use crate::command::split::statements;
+use crate::command::{execute, parse};
+
+/// A cluster during an exercise.
+struct Trial {
+    cluster: Cluster,
+    baseline: Baseline,
+}
+
+impl Trial {
+    /// Runs `setup` on a new cluster, and begins the exercise.
+    fn new(nodes: usize, setup: &str) -> Trial {
+        let config = ClusterConfig { nodes, ..ClusterConfig::default() };
+        let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let mut trial = Trial { baseline: Baseline::capture(&cluster), cluster };
+        trial.run(setup);
+        trial.baseline = Baseline::capture(&trial.cluster);
+        trial
+    }
+
+    fn run(&mut self, script: &str) {
+        for statement in statements(script.as_bytes()).unwrap() {
+            let command = parse(statement.unwrap()).unwrap().command;
+            execute(&mut self.cluster, command, &mut |_| {}).unwrap();
+        }
+    }
+
+    fn status(&self, goal: &str) -> GoalStatus {
+        ExerciseGoal::parse(goal).unwrap().status(&self.cluster, &self.baseline)
+    }
+
+    fn meets(&self, goal: &str) -> bool {
+        self.status(goal).is_met
+    }
+}
+
+#[test]
+fn clients_count_only_after_the_baseline() {
+    let mut trial = Trial::new(1, "clients; advance 1s");
+    assert!(!trial.meets("p99 < 1s"));
+    trial.run("advance 1s");
+    assert!(trial.meets("p99 < 1s"));
+    assert!(ExerciseGoal::parse("p99 < 5").is_err());
+}
+
+#[test]
+fn interrupt_does_not_change_a_measure() {
+    let mut trial = Trial::new(1, "put apple red");
+    trial.run("addnode node2");
+    trial.cluster.session().set_interrupt(Arc::new(true.into()));
+    assert!(!trial.meets("moved < 20%"));
+}
+
+#[test]
+fn every_rate_and_percentile_needs_enough_requests() {
+    let of_clients = MEASURES.iter().filter(|it| it.period == Period::Clients);
+    let goals: Vec<String> = of_clients
+        .filter(|measure| measure.unit != Unit::Count)
+        .map(|measure| match measure.unit {
+            Unit::Micros => format!("{} >= 0ms", measure.name),
+            _ => format!("{} >= 0", measure.name),
+        })
+        .collect();
+
+    let mut trial = Trial::new(1, "clients --rate 5000 --keys 10; advance 1s");
+    trial.run("advance 10ms");
+    for goal in &goals {
+        let status = trial.status(goal);
+        assert!(!status.is_met && status.text.contains("too few requests"), "{status:?}");
+    }
+    trial.run("advance 100ms");
+    assert!(trial.meets("p50 >= 0ms") && !trial.meets("p99 >= 0ms"));
+    trial.run("advance 2500ms");
+    for goal in &goals {
+        assert!(trial.meets(goal), "{:?}", trial.status(goal));
+    }
+}
+
+#[test]
+fn every_setting_is_a_goal() {
+    let trial = Trial::new(3, "config capacity 100");
+    for setting in SETTINGS {
+        let (name, value) = (setting.name, setting.value(trial.cluster.config()));
+        assert!(trial.meets(&format!("{name} = {value}")), "{name}");
+        assert!(!trial.meets(&format!("{name} != {value}")), "{name}");
+    }
+}
+
+#[test]
+fn settings_are_compared_by_their_meaning() {
+    let mut trial = Trial::new(3, "config capacity 100; config cache-entries 1000");
+    let status = trial.status("cache-entries <= 120");
+    assert_eq!(status.text, "cache-entries: at most 120 (now 1000)");
+    // `off` is no duration, so it is neither short nor long.
+    assert!(!trial.meets("shed < 1s") && !trial.meets("shed > 1s") && trial.meets("shed != 1s"));
+
+    trial.run("config cache-entries 99; config shed 500ms; consistency one");
+    for goal in ["cache-entries <= 120", "cache-entries < 1k", "shed < 1s", "read = 1"] {
+        assert!(trial.meets(goal), "{goal}");
+    }
+    for goal in ["sync < always", "shed > off", "cache-entries = many"] {
+        assert!(ExerciseGoal::parse(goal).is_err(), "{goal}");
+    }
+}
+
+#[test]
+fn measure_wins_over_the_setting_of_its_name() {
+    let mut trial = Trial::new(3, "");
+    trial.run("addnode node4");
+    assert!(trial.meets("nodes = 4"));
+}
+
+#[test]
+fn zone_is_down_when_all_its_nodes_are() {
+    let mut trial = Trial::new(2, "addnode node3 --zone b");
+    assert!(trial.meets("state of zone:a = up"));
+    trial.run("kill node1");
+    assert!(!trial.meets("state of zone:a = up") && !trial.meets("state of zone:a = down"));
+    trial.run("kill node2");
+    assert!(trial.meets("state of zone:a = down") && trial.meets("state of zone:b = up"));
+}
+
+#[test]
+fn last_read_can_differ_from_the_newest_value() {
+    let mut trial = Trial::new(3, "put a 1 --consistency all; get a");
+    assert!(!trial.meets("read of a = 1"));
+    trial.run("kill node2; put a 2; restart node2; get a --via node2 --consistency one; get b");
+    assert!(trial.meets("read of a = 1") && trial.meets("value of a = 2"));
+    assert!(trial.meets("read of b = (nil)"));
+}
+
+#[test]
+fn small_side_keeps_its_term() {
+    let mut trial = Trial::new(5, "");
+    assert!(trial.meets("reach of node1 = 5"));
+    trial.run("partition node1,node2; advance 5s");
+    for goal in
+        ["reach of node1 = 2", "reach of node3 = 3", "term of node1 = 1", "term of node3 > 1"]
+    {
+        assert!(trial.meets(goal), "{goal}");
+    }
+}
