@@ -188,6 +188,8 @@ pub struct Controls {
     pub allowed: Vec<Vec<String>>,
     /// The text of each goal of an open exercise, and whether it is met.
     pub goals: Vec<(String, bool)>,
+    /// True if the open exercise has had more moves than its solution.
+    pub offers_undo: bool,
     /// True if another lesson follows the open one.
     pub has_next_lesson: bool,
     /// The numbers of the built-in lessons that are solved.

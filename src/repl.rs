@@ -53,7 +53,7 @@ use kvsim_sim::history::Verdict;
 use self::complete::KnownNames;
 use self::console::Console;
 use self::driver::Driver;
-use self::lessons::{Lesson, SolvedLessons};
+use self::lessons::{Ending, Lesson, Shelf, SolvedLessons};
 pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
@@ -71,7 +71,7 @@ use crate::command::{Command, CommandError, ParsedCommand, Response};
 use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_line, parse_typed};
 use crate::session::progress::NoProgress;
-use crate::session::save::SaveTarget;
+use crate::session::save::{self, SaveTarget, SavedScript};
 pub use crate::session::simulation::SimulationOptions;
 
 /// The state that lasts from one line to the next.
@@ -80,6 +80,7 @@ pub(crate) struct Repl {
     session: Box<dyn Session>,
     /// The open lesson. It has its own session, and takes all commands until it is left.
     lesson: Option<Lesson>,
+    shelf: Shelf,
     solved_lessons: SolvedLessons,
     /// The file of `--save`.
     save_at_end: Option<SaveTarget>,
@@ -124,20 +125,12 @@ impl Repl {
                 return Ok(self.console.abandon_at(driver.line(), failed));
             }
 
-            let flow = match self.route(input, driver) {
+            let mut flow = match self.route(input, driver) {
                 Ok(flow) => flow,
                 Err(error) => self.console.fail(Some("lesson"), error, driver)?,
             };
-
-            self.record_solved_lesson();
-            if let Some(lesson) = self.lesson.take_if(|lesson| lesson.is_over) {
-                // After `kvsim lesson`, no banner has introduced the session's cluster.
-                if !self.session.keeps_data() {
-                    self.console.output.notice("This cluster is in memory, so it saves no data.");
-                }
-                if lesson.ends_course() {
-                    lessons::print_ending(&self.solved_lessons.numbers(), &mut self.console)?;
-                }
+            if let Err(error) = self.follow_lesson() {
+                flow = self.console.fail(Some("lesson"), error, driver)?;
             }
             if flow != Flow::Continue {
                 return Ok(flow);
@@ -145,7 +138,7 @@ impl Repl {
         }
 
         if let Some(lesson) = &mut self.lesson {
-            lesson.show_changed_goals(&mut self.console)?;
+            lesson.show_progress(&mut self.console)?;
         }
         Ok(Flow::Continue)
     }
@@ -186,8 +179,8 @@ impl Repl {
         Ok(outcome.flow)
     }
 
-    /// Runs `source`, `lesson` or `demo`, which run lines of their own. Returns `None` for other
-    /// commands.
+    /// Runs `source`, `lesson` or `demo`, which run lines of their own, or saves homework. Returns
+    /// `None` for other commands.
     fn run_nested(
         &mut self,
         parsed: &ParsedCommand,
@@ -207,8 +200,17 @@ impl Repl {
         let seed = simulation.cluster().config().seed;
         match command {
             SessionCommand::Lesson { name: Some(name) } => {
-                let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
-                self.open_lesson(chapters, first.unwrap_or(0))?;
+                self.open_lesson(lessons::find_lesson(name, self.trusts_scripts)?)?;
+            }
+            SessionCommand::Save { path, confirmed }
+                if save::is_script(path)
+                    && let Some(homework) = self.homework() =>
+            {
+                self.console.check_written_file(&parsed.command)?;
+                let saved =
+                    self.console.save_target(path, *confirmed, driver)?.write_homework(homework)?;
+                let result = self.current().answer(text.to_owned().into(), None, Ok(saved));
+                driver.show(&mut self.console.output, Some("save"), &result)?;
             }
             SessionCommand::Lesson { name: None } => {
                 let list = lessons::list_lessons(&self.solved_lessons.numbers(), "lesson");
@@ -281,6 +283,7 @@ impl Repl {
             console,
             session,
             lesson: None,
+            shelf: Shelf::default(),
             solved_lessons: SolvedLessons::default(),
             save_at_end,
             trusts_scripts,
@@ -413,15 +416,30 @@ impl Repl {
         }
 
         // If the user has run commands on their own cluster, save that and not the open lesson.
-        if let Some(simulation) = self.session.simulation()
-            && simulation.has_run_commands()
-        {
+        if self.has_used_own_cluster() {
             self.lesson = None;
         }
 
-        let saved = self.current().save(&target, &mut NoProgress)?;
+        let saved = match self.homework() {
+            Some(homework) if target.is_script() => target.write_homework(homework)?,
+            _ => self.current().save(&target, &mut NoProgress)?,
+        };
         self.console.output.answer_as_note(&saved);
         Ok(())
+    }
+
+    fn has_used_own_cluster(&mut self) -> bool {
+        self.session.simulation().is_some_and(|simulation| simulation.has_run_commands())
+    }
+
+    /// Returns the student's work on the open lesson. It can still be saved after the lesson has
+    /// ended, unless there is a session on the user's own cluster to save.
+    fn homework(&mut self) -> Option<SavedScript> {
+        if self.lesson.is_none() && self.has_used_own_cluster() {
+            return None;
+        }
+        let lesson = self.lesson.as_ref().or(self.shelf.last())?;
+        if lesson.has_tasks() { Some(lesson.write_homework()) } else { None }
     }
 
     /// Returns the session that takes the next command.
@@ -442,29 +460,49 @@ impl Repl {
         }
     }
 
-    /// Plays a chapter up to its first question or exercise.
-    fn open_lesson(
-        &mut self,
-        chapters: Vec<lessons::Chapter>,
-        chapter: usize,
-    ) -> Result<(), CommandError> {
+    /// Plays a lesson up to its first question or exercise, or returns to where the user left it.
+    fn open_lesson(&mut self, chapters: Vec<lessons::Chapter>) -> Result<(), CommandError> {
+        // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
+        if let Some(lesson) = self.lesson.take() {
+            self.shelf.put(lesson);
+        }
+        if let Some(lesson) = self.shelf.take(&chapters) {
+            return self.lesson.insert(lesson).resume(&mut self.console);
+        }
+
         let is_recording = self
             .session
             .simulation()
             .is_some_and(|simulation| simulation.cluster().inspect().is_recording());
-        // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
-        self.lesson = None;
-        self.lesson = Some(Lesson::open(chapters, chapter, is_recording, &mut self.console)?);
+        self.lesson = Some(Lesson::open(chapters, is_recording, &mut self.console)?);
         Ok(())
     }
 
-    /// Adds the open lesson to the solved ones, if all its exercises are solved.
-    fn record_solved_lesson(&mut self) {
-        if let Some(lesson) = &self.lesson
-            && let Some(number) = lesson.solved_number()
-        {
+    /// Ticks the open lesson if it is solved, and closes it if it has ended.
+    fn follow_lesson(&mut self) -> Result<(), CommandError> {
+        if let Some(number) = self.lesson.as_ref().and_then(Lesson::solved_number) {
             self.solved_lessons.insert(number);
         }
+        let Some(lesson) = self.lesson.take_if(|lesson| lesson.ending.is_some()) else {
+            return Ok(());
+        };
+        let (ending, ends_course) = (lesson.ending, lesson.ends_course());
+        self.shelf.put(lesson);
+        if let Some(Ending::Next(number)) = ending {
+            let opened = self.open_lesson(lessons::built_in(number)?);
+            // Ctrl-C may have ended the next lesson too.
+            self.follow_lesson()?;
+            return opened;
+        }
+
+        // After `kvsim lesson`, no banner has introduced the session's cluster.
+        if !self.session.keeps_data() {
+            self.console.output.notice("This cluster is in memory, so it saves no data.");
+        }
+        if ends_course {
+            lessons::print_ending(&self.solved_lessons.numbers(), &mut self.console)?;
+        }
+        Ok(())
     }
 
     /// Reports lost input to the session, spoiling any affected transaction.

@@ -336,6 +336,14 @@ impl CommandError {
         CommandError::Cluster { hint: hints.hint(&error), error: Box::new(error) }
     }
 
+    pub(crate) fn set_hint(&mut self, new_hint: Option<&str>) {
+        let new_hint = new_hint.map(str::to_owned);
+        match self {
+            CommandError::Cluster { hint, .. } => *hint = new_hint,
+            _ => *self = CommandError::Session(Diagnostic { hint: new_hint, ..self.diagnostic() }),
+        }
+    }
+
     /// Returns the error of the cluster, if that is what failed.
     pub fn cluster_error(&self) -> Option<&Error> {
         if let CommandError::Cluster { error, .. } = self { Some(error) } else { None }

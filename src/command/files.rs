@@ -286,6 +286,6 @@ const EXISTING_SAVE_HINT: &str =
 /// The hint for a file that a script may not use.
 pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with `--trust`";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.
-const MAX_TEXT_MIB: u64 = 16;
+pub(crate) const MAX_TEXT_MIB: u64 = 16;
 /// The longest path that Linux takes. It bounds the work of [`resolve`].
 const MAX_PATH_BYTES: usize = 4_096;

@@ -8,6 +8,7 @@ mod each_node;
 mod explain;
 mod faults;
 mod findings;
+mod grades;
 mod in_flight;
 pub mod json;
 mod membership;

@@ -299,13 +299,13 @@ pub enum Response {
         #[serde(skip)]
         notes: Vec<String>,
     },
-    /// `kvsim lesson --answer`, with the first `unsolved` exercise and its `missing` goals
+    /// `kvsim lesson --answer`, with the `missing` goals of all exercises
     Marked {
         solved: usize,
         exercises: usize,
-        #[serde(skip)]
-        unsolved: Option<String>,
         missing: Vec<String>,
+        results: Vec<ExerciseResult>,
+        questions: Vec<QuestionResult>,
     },
     /// `benchmark`. It prints its wall-clock results itself.
     Benchmarked {
@@ -376,6 +376,27 @@ pub enum TransactionResponse {
         writes: usize,
         current: Option<String>,
     },
+}
+
+/// The grade of one exercise.
+#[derive(Debug, Serialize)]
+pub struct ExerciseResult {
+    pub task: String,
+    pub solved: bool,
+    /// False if an earlier exercise that is not solved kept the lesson from getting here.
+    pub reached: bool,
+    /// The goals that were not met.
+    pub missing: Vec<String>,
+}
+
+/// The grade of one question.
+#[derive(Debug, Serialize)]
+pub struct QuestionResult {
+    pub question: String,
+    /// The student's letter.
+    pub choice: Option<char>,
+    /// `None` if the lesson is a handout, which does not know the answer.
+    pub right: Option<bool>,
 }
 
 /// A real store's response, where it has less detail than the simulator's.

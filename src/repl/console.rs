@@ -4,7 +4,7 @@
 //! Commands that use the terminal, or that need a file name confirmed, are handled here.
 
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{ErrorCode, Key};
@@ -217,7 +217,7 @@ impl Console {
                     return Ok(Response::History(lines));
                 }
                 SessionCommand::Save { path, confirmed } if session.can_save() => {
-                    return self.save(session, path.clone(), *confirmed, driver);
+                    return self.save(session, path, *confirmed, driver);
                 }
                 SessionCommand::Watch { line } => {
                     return self.watch(session, line.as_deref(), driver);
@@ -250,15 +250,26 @@ impl Console {
     fn save(
         &mut self,
         session: &mut dyn Session,
-        mut path: PathBuf,
+        path: &Path,
         confirmed: bool,
         driver: &mut dyn Driver,
     ) -> CommandResult {
-        save::add_prefix(&mut path, &self.save_prefix);
-        let remedy = "choose another name, or add `--yes` to overwrite it";
-        let target = SaveTarget::new(&path, remedy, |question| confirmed || ask(driver, question))?;
+        let target = self.save_target(path, confirmed, driver)?;
         self.output.start_spinner("save");
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
+    }
+
+    /// Checks the file of `save`, and asks before it is overwritten.
+    pub fn save_target(
+        &self,
+        path: &Path,
+        confirmed: bool,
+        driver: &mut dyn Driver,
+    ) -> Result<SaveTarget, CommandError> {
+        let mut path = path.to_owned();
+        save::add_prefix(&mut path, &self.save_prefix);
+        let remedy = "choose another name, or add `--yes` to overwrite it";
+        SaveTarget::new(&path, remedy, |question| confirmed || ask(driver, question))
     }
 
     /// Runs `watch` on the command in `line`, or else on its overview.
@@ -287,7 +298,7 @@ impl Console {
     }
 
     /// Refuses to write a file in the data directory.
-    fn check_written_file(&self, command: &Command) -> Result<(), CommandError> {
+    pub fn check_written_file(&self, command: &Command) -> Result<(), CommandError> {
         match command.written_file() {
             Some(path) if !paths::is_stream(path) => {
                 save::check_outside(path, self.data_dir.as_deref())

@@ -5,27 +5,39 @@
 //! actual response is shown. The same seed gives the same output on every machine. The demo's
 //! narration must hold for every seed, so it leaves the numbers to the responses.
 //!
-//! Tests: `tests/integration/cli/demo.rs` and `tests/integration/cli/lessons.rs`.
+//! Tests: `lessons/tests.rs` tries to solve each exercise in every way. In `tests/integration/cli`,
+//! see `demo.rs`, `lessons.rs` and `homework.rs`.
 
 mod chapters;
+mod exercise;
 mod goal;
+mod grading;
+mod homework;
 mod player;
+mod screen;
+mod shelf;
 mod solved;
 mod staging;
+#[cfg(test)]
+mod tests;
 mod unattended;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::LazyLock;
 
-pub use self::chapters::{Chapter, ChapterStep, Exercise, lessons, read};
+pub use self::chapters::{Chapter, ChapterStep, lessons, read};
 pub(crate) use self::chapters::{first_on_cluster, is_lesson, read_part, tour};
+pub use self::exercise::Exercise;
 pub(crate) use self::goal::ExerciseGoal;
 pub use self::goal::GoalStatus;
-pub(super) use self::player::Lesson;
+pub(super) use self::grading::grade;
+pub(super) use self::player::{Ending, Lesson};
+pub(super) use self::shelf::Shelf;
 pub(crate) use self::solved::SolvedLessons;
 pub(crate) use self::staging::Staging;
-pub(super) use self::unattended::{export, grade, play_demo, skip_to_exercise};
+pub(super) use self::unattended::{export, play_demo};
 use kvsim_sim::api::Error;
 
 use super::console::Console;
@@ -35,21 +47,24 @@ use crate::command::units::check_range;
 use crate::command::wrap::widest;
 use crate::command::{CommandError, FileAccess, Response, files};
 
-/// Loads the chapters for `lesson N` or `lesson FILE`. For `N`, returns all built-in lessons and
-/// the index of lesson `N`. For a file, returns its chapters and no index.
-pub(crate) fn find_lesson(
-    name: &str,
-    is_trusted: bool,
-) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
+/// Loads the chapters for `lesson N` or `lesson FILE`. A built-in lesson has one.
+pub(crate) fn find_lesson(name: &str, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Ok((read_chapters(Path::new(name), is_trusted)?, None));
+        return read_chapters(Path::new(name), is_trusted);
     }
-
-    let lessons = lessons();
     // Digits fail to parse only if the number is too large, and the range check reports that.
-    let number = name.parse().unwrap_or(usize::MAX);
-    check_range("the number of a lesson", number, lessons.len())?;
-    Ok((lessons, Some(number - 1)))
+    built_in(name.parse().unwrap_or(usize::MAX))
+}
+
+/// Returns the only chapter of the built-in lesson with this number.
+pub(crate) fn built_in(number: usize) -> Result<Vec<Chapter>, CommandError> {
+    check_range("the number of a lesson", number, *LESSON_COUNT)?;
+    Ok(vec![lessons().swap_remove(number - 1)])
+}
+
+/// Returns the first built-in lesson that is not `solved`.
+pub(crate) fn first_unsolved(solved: &BTreeSet<usize>) -> Option<usize> {
+    (1..=*LESSON_COUNT).find(|number| !solved.contains(number))
 }
 
 /// Reads the chapters of a file. Unless it `is_trusted`, its commands are
@@ -77,7 +92,7 @@ pub(crate) fn list_lessons(solved: &BTreeSet<usize>, command: &str) -> Response 
         last_group = group;
     }
 
-    lines.push(match (1..=lessons.len()).find(|number| !solved.contains(number)) {
+    lines.push(match first_unsolved(solved) {
         Some(1) => format!("Start with `{command} 1`."),
         Some(number) => format!("Continue with `{command} {number}`."),
         None => "You have solved every lesson.".to_owned(),
@@ -87,18 +102,18 @@ pub(crate) fn list_lessons(solved: &BTreeSet<usize>, command: &str) -> Response 
 
 /// Prints the end of the course: what is solved, what is left, and what to try next.
 pub(super) fn print_ending(solved: &BTreeSet<usize>, console: &mut Console) -> io::Result<()> {
-    let count = lessons().len();
+    let count = *LESSON_COUNT;
     let unsolved = (1..=count).filter(|number| !solved.contains(number));
     let left: Vec<String> = unsolved.map(|number| number.to_string()).collect();
 
     let solved = count - left.len();
-    player::print("--- The end of the course ---", console)?;
-    player::print(&format!("You have solved {solved} of {count} lessons."), console)?;
+    screen::print("--- The end of the course ---", console)?;
+    screen::print(&format!("You have solved {solved} of {count} lessons."), console)?;
     if let Some(first) = left.first() {
         let numbers = left.join(", ");
-        player::print(&format!("Unsolved: {numbers}. Continue with `lesson {first}`."), console)?;
+        screen::print(&format!("Unsolved: {numbers}. Continue with `lesson {first}`."), console)?;
     }
-    player::print(AFTER_COURSE, console)
+    screen::print(AFTER_COURSE, console)
 }
 
 fn checkbox(is_checked: bool) -> &'static str {
@@ -115,6 +130,7 @@ pub(crate) fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
     (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
 }
 
+static LESSON_COUNT: LazyLock<usize> = LazyLock::new(|| lessons().len());
 const AFTER_COURSE: &str = "Next, try to break a cluster of your own (`kvsim guide faults`), \
                             measure one (`kvsim guide experiments`), or write a lesson \
                             (`kvsim guide lessons`).";

@@ -16,7 +16,7 @@ use rustyline::error::ReadlineError;
 
 use super::driver::Driver;
 use super::editor::{LineEditor, PROMPT, state_file, typed_in};
-use super::{Flow, Printer, Repl, ReplError, SessionStatus, signal};
+use super::{Flow, Printer, Repl, ReplError, SessionStatus, lessons, signal};
 use crate::command::CommandResult;
 use crate::session::input::LostStep;
 
@@ -32,6 +32,7 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     let editor = LineEditor::for_prompt(has_color, history_file, repl.console.interrupt.clone())?;
     let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };
     repl.remember_solved_lessons();
+    offer_next_lesson(repl);
 
     while let Some(line) = prompt.read(repl)? {
         prompt.shows_tips = repl.lesson.is_none();
@@ -45,6 +46,18 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
         }
     }
     Ok(SessionStatus::Done)
+}
+
+/// Reminds a student who has begun the course of their place in it.
+fn offer_next_lesson(repl: &mut Repl) {
+    let solved = repl.solved_lessons.numbers();
+    let can_open = repl.lesson.is_none() && repl.session.simulation().is_some();
+    if can_open
+        && !solved.is_empty()
+        && let Some(number) = lessons::first_unsolved(&solved)
+    {
+        repl.console.output.notice(&format!("Continue the course with `lesson {number}`."));
+    }
 }
 
 struct Prompt {

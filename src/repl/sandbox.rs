@@ -8,7 +8,7 @@ use kvsim_sim::cluster::Cluster;
 
 use super::console::Console;
 use super::editor::{self, LineEditor};
-use super::lessons::{self, Chapter, Lesson, SolvedLessons, read_chapters};
+use super::lessons::{self, Chapter, SolvedLessons, read_chapters};
 use super::lines::Script;
 use super::{
     LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open, signal,
@@ -69,14 +69,12 @@ pub(crate) fn lesson(
         let solved = SolvedLessons::for_user().numbers();
         return print("lesson", &lessons::list_lessons(&solved, "kvsim lesson"), options);
     };
-    // `index` picks one of the built-in lessons. It is `None` for a file, whose chapters all count.
-    let (chapters, index) = lessons::find_lesson(name, options.trusts_scripts)?;
+    let chapters = lessons::find_lesson(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
-        return save_chapters(select(chapters, index), path, options);
+        return save_chapters(chapters, path, options);
     }
-
     if let Some(answer) = answer {
-        return grade(select(chapters, index), name, answer, options);
+        return grade(chapters, name, answer, options);
     }
 
     // Typing `leave` ends the lesson and returns to the session's cluster. Make that a new one in
@@ -86,7 +84,7 @@ pub(crate) fn lesson(
     let has_page = false;
     let mut repl = open::simulated(&in_memory, Printer::silent(), has_page)?;
     repl.console.set_output(options.printer());
-    repl.open_lesson(chapters, index.unwrap_or(0))?;
+    repl.open_lesson(chapters)?;
     repl.run(options)
 }
 
@@ -98,22 +96,13 @@ fn grade(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
-    let is_recorded = false;
-    let mut lesson = Lesson::open(chapters, 0, is_recorded, &mut console)?;
-    if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
-        let problem = "it has no exercise with an unmet goal";
-        let remedy = "`kvsim guide lessons` describes the format";
-        let file = file_name(Path::new(name));
-        return Err(CommandError::file(&file, problem, "nothing was graded", remedy).into());
-    }
-
     let script = Script::open(answer, options.trusts_scripts)?;
     signal::install(&console.interrupt, None);
     // Standard output has only the verdict. The errors of the answer's commands still go to
     // standard error.
     console.set_output(Printer::standard(options.format, false));
     console.output.answers = Box::new(io::sink());
-    match lessons::grade(lesson, script, &mut console) {
+    match lessons::grade(chapters, &file_name(Path::new(name)), script, &mut console) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         verdict => print("lesson", &verdict?, options),
     }

@@ -221,8 +221,7 @@ fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
     // A script with questions, exercises or several chapters becomes a lesson. Only a regular file
     // is checked for that, because a pipe can be read only once.
     if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
-        let first_chapter = 0;
-        repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, first_chapter)?;
+        repl.open_lesson(read_chapters(path, repl.trusts_scripts)?)?;
     } else {
         let script = Script::open(path, repl.trusts_scripts)?;
         script::run(repl, script, &mut Batch::default())?;
@@ -300,7 +299,8 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
         controls.goals = lesson.goals().into_iter().map(|goal| (goal.text, goal.is_met)).collect();
         controls.lesson_number = lesson.number();
         controls.steps_ahead = lesson.steps_ahead();
-        controls.has_next_lesson = lesson.has_next_chapter();
+        controls.has_next_lesson = lesson.has_sequel();
+        controls.offers_undo = lesson.offers_undo();
     }
 
     let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
@@ -313,13 +313,14 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     }
     controls.can_undo = panel.dropped.is_some();
     controls.can_redo = simulation.can_redo();
-    controls.can_go_back = simulation.can_go_back();
+    controls.can_go_back = simulation.count_changes() > 0;
     LiveState { recording: simulation.recording(), controls }
 }
 
 /// Handles an input of the page.
 fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
     repl.console.interrupt.set(false);
+    let is_lesson = repl.lesson.is_some();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     // End the `advance` that the ticks have been extending, so that the journal has it.
     simulation.stop_time();
@@ -330,6 +331,8 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
     }
 
     match input {
+        // In a lesson, time passes only by a command, because a goal may depend on it.
+        PageInput::Speed(_) if is_lesson => {}
         PageInput::Speed(speed) => panel.speed = speed,
         PageInput::Line { line, refused } => {
             // Earlier lines never reached the session. If they were steps of a transaction, that
@@ -408,7 +411,7 @@ fn continue_from(repl: &mut Repl, moment: PastMoment, panel: &mut Panel) -> io::
 /// Returns the title of the session on the page, and the position in its lesson.
 fn place_of(repl: &mut Repl) -> (Option<String>, Option<(usize, usize)>) {
     let title = repl.current().simulation().map(|simulation| simulation.title.clone());
-    (title, repl.lesson.as_ref().map(Lesson::position))
+    (title, repl.lesson.as_ref().map(Lesson::place))
 }
 
 /// Returns an error and its hint as one line.
@@ -425,7 +428,6 @@ fn sentence_of(error: &CommandError) -> String {
 fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
     let place = place_of(repl);
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    let time_before = simulation.cluster().now();
     let could_redo = simulation.can_redo();
     let old_notice = panel.notice.take();
 
@@ -433,12 +435,10 @@ fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
 
     // The line may have opened or left a lesson, so look the simulation up again.
     let has_moved_on = place_of(repl) != place;
-    let is_lesson = repl.lesson.is_some();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let can_redo = simulation.can_redo();
-    // Passing time would discard the undone commands, and a step must begin as it was written.
-    let has_started_over = is_lesson && simulation.cluster().now() < time_before;
-    if can_redo || has_started_over || has_moved_on {
+    // Passing time would discard the undone commands.
+    if can_redo || has_moved_on {
         panel.speed = 0.0;
     }
 
@@ -472,16 +472,7 @@ fn run_tick(
         remaining = remaining - SLICE;
     }
     let reports = simulation.take_reports();
-    repl.console.report(reports, panel)?;
-
-    // The only expected error is an interrupted lesson, which the page already shows.
-    if let Some(lesson) = &mut repl.lesson
-        && lesson.check_exercise(&mut repl.console).is_err()
-    {
-        repl.lesson = None;
-    }
-    repl.record_solved_lesson();
-    Ok(())
+    repl.console.report(reports, panel)
 }
 
 /// The first line of a new session. The page labels up to twelve keys, so a scenario can add more.

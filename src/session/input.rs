@@ -34,6 +34,29 @@ pub struct Typed {
     pub is_quiet: bool,
     /// True if a person has typed it on a line of its own.
     pub is_alone: bool,
+    /// What becomes of a hint that suggests a command, if the statement fails when it runs.
+    pub suggestions: Suggestions,
+}
+
+/// The cluster does not know which commands an exercise allows, so a lesson overrules its hints.
+#[derive(Clone, Copy, Default)]
+pub enum Suggestions {
+    #[default]
+    Shown,
+    Replaced(&'static str),
+    Hidden,
+}
+
+impl Suggestions {
+    pub fn apply(self, error: &mut CommandError) {
+        // A hint always has its commands and flags in backticks.
+        let suggests_command = || error.diagnostic().hint.is_some_and(|hint| hint.contains('`'));
+        match self {
+            Suggestions::Replaced(hint) if suggests_command() => error.set_hint(Some(hint)),
+            Suggestions::Hidden if suggests_command() => error.set_hint(None),
+            _ => {}
+        }
+    }
 }
 
 /// The failure of a statement that is not executed.

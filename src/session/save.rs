@@ -139,6 +139,12 @@ impl SaveTarget {
         self.write_text(&script.text, &hint, script.caveats)
     }
 
+    /// Saves a student's answers to a lesson.
+    pub fn write_homework(&self, homework: SavedScript) -> Result<Response, CommandError> {
+        let hint = "It has your answers and moves, which `kvsim lesson --answer` can grade.";
+        self.write_text(&homework.text, hint, homework.caveats)
+    }
+
     /// Saves the history that was recorded on the store named `store`. An HTML target gets the
     /// verdict instead: the result of checking that history.
     pub fn write_history(
@@ -208,9 +214,9 @@ impl SaveTarget {
             }
             FileFormat::Page => {
                 let mut notes = Vec::new();
-                if recordings.iter().any(has_solutions) {
+                if recordings.iter().any(has_answers) {
                     notes.push(
-                        "the page has the solutions; for homework, remove the `# solution:` lines"
+                        "the page has the answers; `kvsim guide lessons` shows how to make a handout"
                             .to_owned(),
                     );
                 }
@@ -295,11 +301,17 @@ impl FileFormat {
     }
 }
 
-fn has_solutions(recording: &Recording) -> bool {
+fn has_answers(recording: &Recording) -> bool {
     recording.events.iter().any(|timed| match &timed.event {
         RecordedEvent::Exercise { solution, .. } => !solution.is_empty(),
+        RecordedEvent::Question(question) => question.correct.is_some(),
         _ => false,
     })
+}
+
+/// Returns true if the extension of `path` selects a script.
+pub fn is_script(path: &Path) -> bool {
+    FileFormat::from_path(path) == Some(FileFormat::Script)
 }
 
 /// Rejects a new file inside a data directory, because kvsim refuses to open a directory with

@@ -18,6 +18,7 @@ mod files;
 mod guesses;
 mod hangup;
 mod help;
+mod homework;
 mod interrupt;
 mod json;
 mod kill;

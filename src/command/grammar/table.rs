@@ -850,7 +850,8 @@ pub static SPECS: &[Spec] = &[
         .flags(&[switch("--yes", "overwrites the file without asking")])
         .summary(
             "Saves the session in the format that the extension selects: `.html` for a replay \
-             page, `.kvsim` for a script, and `.edn` or `.jsonl` for the history of what the \
+             page, `.kvsim` for a script (in a lesson, your answers), and \
+             `.edn` or `.jsonl` for the history of what the \
              clients saw. `.svg` saves a picture of the last `addnode`, `removenode`, `where`, \
              `ring`, `show`, `balance`, `plan`, `explain` or plot.",
         )

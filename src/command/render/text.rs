@@ -216,8 +216,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Swept(report) => findings::text(out, &sweep::findings(report)),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
-        Response::Marked { solved, exercises, unsolved, missing } => {
-            exercise_results(out, *solved, *exercises, unsolved, missing)
+        Response::Marked { solved, results, questions, .. } => {
+            super::grades::text(out, *solved, results, questions)
         }
         Response::Demonstrated(lines) => demonstrated(out, lines),
         Response::Emphasised(lines) => lines.iter().for_each(|line| out.emphasised(line)),
@@ -293,22 +293,6 @@ fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
 fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
     out.lead(&format!("Saved {path} ({}).", bytes(size)));
     out.dim(what);
-}
-
-fn exercise_results(
-    out: &mut TextWriter,
-    solved: usize,
-    exercises: usize,
-    unsolved: &Option<String>,
-    missing: &[String],
-) {
-    out.lead(&format!("Solved {solved} of {}.", counted(exercises as u64, "exercise")));
-    if let Some(task) = unsolved {
-        out.line(&format!("Not solved: {task}"));
-    }
-    for goal in missing {
-        out.line(&format!("Missing: {goal}"));
-    }
 }
 
 /// Returns true if the response describes the nodes of a cluster that has none.

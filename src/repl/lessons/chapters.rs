@@ -16,13 +16,16 @@
 //! The guide describes the marks: [`demo`](crate::guide::demo), and
 //! [`lessons`](crate::guide::lessons) for questions and exercises.
 
+use std::sync::Arc;
+
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::ExerciseGoal;
+use super::exercise::{AllowedCommand, Exercise};
 use super::staging::Staging;
 use crate::command::settings::{self, Overrides};
-use crate::command::{FileAccess, directive, grammar, script_header};
+use crate::command::{FileAccess, directive, script_header};
 
 /// A chapter of the demo, or a lesson.
 #[derive(Debug, Default)]
@@ -33,6 +36,8 @@ pub struct Chapter {
     pub group: String,
     /// The number of a built-in lesson, counted from 1.
     pub number: Option<usize>,
+    /// The whole script that the chapter is part of.
+    pub(super) script: Arc<str>,
     /// The flags of `# with:`.
     header: Overrides,
     /// True if the chapter reuses the previous chapter's cluster.
@@ -60,127 +65,13 @@ pub enum ChapterStep {
     Exercise(Exercise),
 }
 
-/// A task that is solved when the cluster reaches all goals at once.
-#[derive(Clone, Debug, Default)]
-pub struct Exercise {
-    /// The task.
-    pub text: String,
-    /// The commands that may change the cluster; an empty list allows all.
-    pub allowed: Vec<AllowedCommand>,
-    /// The goals, at least one.
-    pub goals: Vec<ExerciseGoal>,
-    /// A hint; may be empty.
-    pub hint: String,
-    /// The lines of a solution; may be empty.
-    pub solution: Vec<String>,
-}
-
-/// A command that an exercise allows.
-#[derive(Clone, Debug)]
-pub struct AllowedCommand {
-    /// The name of the command.
-    pub name: &'static str,
-    /// The required arguments. An uppercase word is a wildcard, and an empty list allows any
-    /// arguments.
-    arguments: Vec<String>,
-}
-
-impl AllowedCommand {
-    /// Parses the text of `# allowed:`, such as ``get `kill node1` ``. A bare name allows any
-    /// arguments, and a command between backticks allows only its own.
-    fn parse_all(text: &str) -> Result<Vec<AllowedCommand>, String> {
-        let mut allowed = Vec::new();
-        for (index, part) in text.split('`').enumerate() {
-            // Every second part is between backticks, and is one command with its arguments.
-            let is_quoted = index % 2 == 1;
-            let commands = if is_quoted { vec![part] } else { part.split([' ', ',']).collect() };
-
-            for command in commands {
-                let mut words = command.split_whitespace();
-                let Some(name) = words.next() else { continue };
-                let spec = grammar::find(name).ok_or(format!("there is no command '{name}'"))?;
-                let arguments = words.map(str::to_owned).collect();
-                allowed.push(AllowedCommand { name: spec.name, arguments });
-            }
-        }
-        Ok(allowed)
-    }
-
-    fn accepts(&self, name: &str, arguments: &[&str]) -> bool {
-        if self.name != name {
-            return false;
-        }
-        if self.arguments.is_empty() {
-            return true;
-        }
-        if self.arguments.len() != arguments.len() {
-            return false;
-        }
-
-        let is_wildcard = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
-        let mut pairs = self.arguments.iter().zip(arguments);
-        pairs.all(|(expected, actual)| expected == actual || is_wildcard(expected))
-    }
-
-    fn has_arguments(&self) -> bool {
-        !self.arguments.is_empty()
-    }
-
-    /// Returns the name and the arguments.
-    pub(super) fn words(&self) -> Vec<String> {
-        let mut words = vec![self.name.to_owned()];
-        words.extend_from_slice(&self.arguments);
-        words
-    }
-
-    /// Returns the command between backticks.
-    fn text(&self) -> String {
-        format!("`{}`", self.words().join(" "))
-    }
-}
-
-impl Exercise {
-    /// Returns true if the command `name` may change the cluster with these arguments.
-    pub(crate) fn allows(&self, name: &str, arguments: &[&str]) -> bool {
-        self.allowed.is_empty()
-            || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
-    }
-
-    /// Returns the allowed commands, separated by commas.
-    pub(crate) fn allowed_commands(&self) -> String {
-        let mut texts = Vec::new();
-        for command in &self.allowed {
-            // If the bare name is allowed too, a form with arguments is only a suggestion.
-            let is_suggestion = command.has_arguments() && self.allows(command.name, &[]);
-            if !is_suggestion {
-                texts.push(command.text());
-            }
-        }
-        texts.join(", ")
-    }
-
-    /// Returns the commands to suggest with the task: each allowed command that has arguments, and
-    /// each bare name that is not also listed with arguments.
-    pub fn suggested_commands(&self) -> Vec<String> {
-        let mut texts = Vec::new();
-        for command in &self.allowed {
-            let is_spelled_out =
-                self.allowed.iter().any(|form| form.name == command.name && form.has_arguments());
-            if command.has_arguments() || !is_spelled_out {
-                texts.push(command.text());
-            }
-        }
-        texts
-    }
-}
-
 impl ChapterStep {
-    /// Returns the command lines that complete the step.
-    pub(crate) fn commands(&self) -> &[String] {
+    /// Returns the text of a question or an exercise, and nothing for other steps.
+    pub(super) fn task_text(&self) -> &str {
         match self {
-            ChapterStep::Type(line, _) => std::slice::from_ref(line),
-            ChapterStep::Exercise(exercise) => &exercise.solution,
-            _ => &[],
+            ChapterStep::Question(question) => &question.text,
+            ChapterStep::Exercise(exercise) => &exercise.text,
+            _ => "",
         }
     }
 
@@ -210,8 +101,8 @@ impl ChapterStep {
             ChapterStep::Type(line, _) => vec![format!("kvsim> {line}")],
             ChapterStep::Question(question) => {
                 let mut paragraphs = vec![String::new(), format!("Question: {}", question.text)];
-                for (letter, choice) in ('a'..).zip(&question.choices) {
-                    paragraphs.push(format!("  {letter}) {choice}"));
+                for (index, choice) in question.choices.iter().enumerate() {
+                    paragraphs.push(format!("  {}) {choice}", letter(index)));
                 }
                 paragraphs
             }
@@ -224,13 +115,37 @@ impl ChapterStep {
 
 /// Returns the feedback on `choice`, or reveals the correct answer if there is no choice.
 pub(crate) fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
-    let letter = ('a'..).nth(question.correct).expect("`read` allows at most 26 choices");
+    let Some(correct) = question.correct else {
+        return ChapterStep::Say(match choice {
+            Some(choice) => format!("Your answer is {}.", letter(choice)),
+            None => "You have skipped the question.".to_owned(),
+        });
+    };
+    let answer = letter(correct);
     let with_why = |start: &str| format!("{start} {}", question.why).trim_end().to_owned();
     match choice {
-        Some(choice) if choice == question.correct => ChapterStep::Conclude(with_why("Right.")),
-        Some(_) => ChapterStep::Say(with_why(&format!("No, the answer is {letter}."))),
-        None => ChapterStep::Say(with_why(&format!("The answer is {letter}."))),
+        Some(choice) if choice == correct => ChapterStep::Conclude(with_why("Right.")),
+        Some(_) => ChapterStep::Say(with_why(&format!("No, the answer is {answer}."))),
+        None => ChapterStep::Say(with_why(&format!("The answer is {answer}."))),
     }
+}
+
+/// Returns the letter of a question's choice.
+pub(super) fn letter(choice: usize) -> char {
+    ('a'..='z').nth(choice).expect("`read` allows at most 26 choices")
+}
+
+/// Parses a letter, or the text of one of the choices of `question`. The question may have no
+/// choice with that letter.
+pub(super) fn parse_choice(text: &str, question: Option<&QuizQuestion>) -> Option<usize> {
+    if let [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] =
+        text.to_ascii_lowercase().as_bytes()
+    {
+        return Some(usize::from(letter - b'a'));
+    }
+    let typed = text.trim_end_matches('.');
+    let mut choices = question?.choices.iter();
+    choices.position(|choice| choice.trim_end_matches('.').eq_ignore_ascii_case(typed))
 }
 
 impl Chapter {
@@ -323,12 +238,16 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 /// # Errors
 /// Returns a description of the first error, with its line number.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
-    let chapters = read_part(script, 1, name, access, &mut Staging::default())?;
+    let mut chapters = read_part(script, 1, name, access, &mut Staging::default())?;
     if let [only] = chapters.as_slice()
         && only.steps.is_empty()
         && only.title == name
     {
         return Err("it contains no commands".to_owned());
+    }
+    let script: Arc<str> = script.into();
+    for chapter in &mut chapters {
+        chapter.script = Arc::clone(&script);
     }
     Ok(chapters)
 }
@@ -348,17 +267,17 @@ pub(crate) fn read_part(
         group: String::new(),
         staging,
         last_mark: None,
+        is_handout: None,
         is_lesson: is_lesson(script),
     };
     for (number, line) in (first_line..).zip(script.lines()) {
         parser.read_line(line.trim()).map_err(|problem| format!("line {number}: {problem}"))?;
     }
 
+    parser.check_last_task()?;
+
     let Parser { mut chapters, chapter, .. } = parser;
     chapters.push(chapter);
-
-    // Questions and exercises span several lines, so validate them last.
-    validate(&chapters)?;
     Ok(chapters)
 }
 
@@ -373,6 +292,8 @@ struct Parser<'a> {
     staging: &'a mut Staging,
     /// The mark of the previous line, if it had one.
     last_mark: Option<&'static str>,
+    /// Whether the last question has `# choice:` lines. `None` until it has any choice.
+    is_handout: Option<bool>,
     /// True if a misspelt mark is an error rather than a comment.
     is_lesson: bool,
 }
@@ -394,6 +315,7 @@ impl Parser<'_> {
             return Err(format!("this comment looks like `{mark}`, but is spelled differently"));
         }
         if !line.is_empty() && !line.starts_with('#') {
+            self.check_last_task()?;
             self.chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line)));
         }
         Ok(())
@@ -405,12 +327,12 @@ impl Parser<'_> {
         match mark {
             // The marks that begin and configure a chapter.
             "# group:" => self.group = text.to_owned(),
-            "# chapter:" => self.begin_chapter(text),
+            "# chapter:" => self.begin_chapter(text)?,
             "# continue:" => {
                 if chapter.steps.is_empty() {
                     return Err("`# continue:` must follow a chapter".to_owned());
                 }
-                self.begin_chapter(text);
+                self.begin_chapter(text)?;
                 self.chapter.continues = true;
             }
             "# with:" if chapter.continues => {
@@ -427,28 +349,19 @@ impl Parser<'_> {
             "#:" | "#=" | "# question:" | "# exercise:" if self.last_mark == Some(mark) => {
                 chapter.continue_last_step(text);
             }
-            "#:" => self.begin_step(ChapterStep::Say(text.to_owned())),
-            "#=" => self.begin_step(ChapterStep::Conclude(text.to_owned())),
+            "#:" => self.begin_step(ChapterStep::Say(text.to_owned()))?,
+            "#=" => self.begin_step(ChapterStep::Conclude(text.to_owned()))?,
             "# question:" => self.begin_step(ChapterStep::Question(QuizQuestion {
                 text: text.to_owned(),
-                correct: NOT_GIVEN,
                 ..QuizQuestion::default()
-            })),
+            }))?,
             "# exercise:" => self.begin_step(ChapterStep::Exercise(Exercise {
                 text: text.to_owned(),
                 ..Exercise::default()
-            })),
+            }))?,
 
             // The parts of a question.
-            "# wrong:" => chapter.question_for(mark)?.choices.push(text.to_owned()),
-            "# right:" => {
-                let question = chapter.question_for(mark)?;
-                if question.correct != NOT_GIVEN {
-                    return Err("a question can have only one right answer".to_owned());
-                }
-                question.correct = question.choices.len();
-                question.choices.push(text.to_owned());
-            }
+            "# right:" | "# wrong:" | "# choice:" => self.add_choice(mark, text)?,
             "# why:" => append(&mut chapter.question_for(mark)?.why, text),
 
             // The parts of an exercise.
@@ -464,17 +377,56 @@ impl Parser<'_> {
         Ok(())
     }
 
+    /// Adds a choice to the last question. A handout's `# choice:` does not say if it is right.
+    fn add_choice(&mut self, mark: &str, text: &str) -> Result<(), String> {
+        let question = self.chapter.question_for(mark)?;
+        let is_handout = mark == "# choice:";
+        if *self.is_handout.get_or_insert(is_handout) != is_handout {
+            return Err("`# choice:` cannot be mixed with `# right:` and `# wrong:`".to_owned());
+        }
+        if mark == "# right:" && question.correct.replace(question.choices.len()).is_some() {
+            return Err("a question can have only one right answer".to_owned());
+        }
+        question.choices.push(text.to_owned());
+        Ok(())
+    }
+
+    /// Checks the question or the exercise that the chapter ends with, once all its lines are read.
+    fn check_last_task(&self) -> Result<(), String> {
+        match self.chapter.steps.last() {
+            Some(ChapterStep::Question(QuizQuestion { text, choices, correct, .. })) => {
+                // Each choice needs a letter of its own.
+                let has_valid_count = (2..=26).contains(&choices.len());
+                if !has_valid_count || (correct.is_none() && self.is_handout != Some(true)) {
+                    return Err(format!(
+                        "the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`, or 2 \
+                         to 26 `# choice:`"
+                    ));
+                }
+            }
+            Some(ChapterStep::Exercise(Exercise { text, goals, .. })) if goals.is_empty() => {
+                return Err(format!("the exercise '{text}' needs a `# goal:`"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Adds a paragraph, a question or an exercise, after its scene if it has one.
-    fn begin_step(&mut self, step: ChapterStep) {
+    fn begin_step(&mut self, step: ChapterStep) -> Result<(), String> {
+        self.check_last_task()?;
+        self.is_handout = None;
         if let Some(scene) = self.staging.next_scene() {
             self.chapter.steps.push(ChapterStep::Scene(scene));
         }
         self.chapter.steps.push(step);
+        Ok(())
     }
 
     /// Begins a chapter on a new cluster. If the current chapter has no steps yet, it only gets the
     /// new title, so a `# with:` before `# chapter:` still applies.
-    fn begin_chapter(&mut self, title: &str) {
+    fn begin_chapter(&mut self, title: &str) -> Result<(), String> {
+        self.check_last_task()?;
         if !self.chapter.steps.is_empty() {
             let next = Chapter { access: self.chapter.access.clone(), ..Chapter::default() };
             self.chapters.push(std::mem::replace(&mut self.chapter, next));
@@ -483,6 +435,7 @@ impl Parser<'_> {
         self.chapter.group = self.group.clone();
         self.chapter.continues = false;
         *self.staging = Staging::default();
+        Ok(())
     }
 }
 
@@ -491,33 +444,9 @@ fn append(text: &mut String, line: &str) {
     *text = format!("{text} {line}").trim().to_owned();
 }
 
-/// Checks that each question has its choices, and each exercise a goal.
-fn validate(chapters: &[Chapter]) -> Result<(), String> {
-    for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
-        match step {
-            ChapterStep::Question(QuizQuestion { text, choices, correct, .. }) => {
-                // Each choice needs a letter of its own.
-                let has_valid_count = (2..=26).contains(&choices.len());
-                if *correct == NOT_GIVEN || !has_valid_count {
-                    return Err(format!(
-                        "the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"
-                    ));
-                }
-            }
-            ChapterStep::Exercise(Exercise { text, goals, .. }) if goals.is_empty() => {
-                return Err(format!("the exercise '{text}' needs a `# goal:`"));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
 #[rustfmt::skip]
-const MARKS: [&str; 18] = [
+const MARKS: [&str; 19] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",
-    "# wrong:", "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
-    "# scene:", "# headline:", "# clients:",
+    "# wrong:", "# choice:", "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:",
+    "# solution:", "# scene:", "# headline:", "# clients:",
 ];
-/// The `correct` index of a question until its `# right:` is parsed.
-const NOT_GIVEN: usize = usize::MAX;

@@ -9,7 +9,8 @@
 //!    a pipe and in the browser.
 //! 3. Each statement is first offered to [`Lesson::try_word`], which handles answers and words such
 //!    as `hint` and `next`. [`Lesson::run`] runs any other statement on the lesson's cluster.
-//! 4. Once the question is answered, or the exercise is solved or skipped, the steps continue.
+//! 4. Once the question is answered, or the exercise is solved or skipped, the steps continue. The
+//!    [`Homework`] keeps the student's answer or moves.
 //!
 //! A terminal can scroll back, but the page shows one step at a time. So there a solved exercise
 //! waits for `next`, and the student can run more commands. The later steps were written for the
@@ -18,46 +19,60 @@
 //! The demo is a lesson that never waits within a chapter. Besides printing, a lesson *narrates*:
 //! it adds its text to the cluster's recording, which the browser page shows.
 
-use std::collections::BTreeSet;
+mod rules;
+
 use std::io;
 use std::rc::Rc;
 
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 
-use super::chapters::{self, AllowedCommand, Chapter, ChapterStep as Step, Exercise};
+use super::chapters::{self, Chapter, ChapterStep as Step};
+use super::exercise::{AllowedCommand, Exercise};
 use super::goal::{Baseline, GoalStatus};
-use super::{ExerciseGoal, LESSON_SEED, MAX_WIDTH, checkbox};
-use crate::command::grammar::{self, SessionCommand, SimulatorCommand, TransactionCommand};
-use crate::command::wrap::{flow, fold};
-use crate::command::{
-    Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError,
-};
+use super::homework::{Homework, tasks};
+use super::screen::{emphasise, print, print_indented, width};
+use super::{ExerciseGoal, LESSON_COUNT, LESSON_SEED, checkbox};
+use crate::command::grammar::SessionCommand;
+use crate::command::wrap::flow;
+use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand};
 use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::{Flow, Printer};
-use crate::session::input::{Input, parse_line};
+use crate::session::input::{Input, Suggestions, parse_line};
 use crate::session::interrupt;
+use crate::session::save::SavedScript;
 use crate::session::simulation::{Bookmark, Simulation, SimulationOptions};
 
 /// A lesson in progress.
 pub struct Lesson {
     pub simulation: Simulation,
-    /// True once the user has left the lesson, or Ctrl-C has interrupted its scripted commands.
-    pub is_over: bool,
+    /// Set once the lesson takes no more input.
+    pub ending: Option<Ending>,
     pub(super) course: Course,
     /// The index of the current chapter in the course.
     pub(super) chapter: usize,
     /// The index of the step that is waiting for the user, or past the last step at the end of a
     /// chapter.
     pub(super) step: usize,
+    pub(super) homework: Homework,
     /// The state of the cluster when the current exercise began.
     baseline: Baseline,
     /// The *checklist*, the exercise's goals and whether each is met, as it was last printed.
     shown_goals: Vec<GoalStatus>,
-    /// The steps of this chapter's exercises that were solved rather than skipped.
-    solved_exercises: BTreeSet<usize>,
+    /// True if the offer to undo was printed, and still stands.
+    has_offered_undo: bool,
     /// The point at which the current exercise was solved, if the lesson has waited there.
     solved_at: Option<Bookmark>,
+}
+
+/// The way in which a lesson has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Left,
+    /// The user goes on to the built-in lesson with this number.
+    Next(usize),
+    /// Ctrl-C or an error has stopped the lesson's own commands halfway.
+    Broken,
 }
 
 /// A list of chapters, with the options for running them.
@@ -93,7 +108,12 @@ const COMMANDS: [(&str, LessonWord); 5] = [
 
 impl Course {
     /// Runs a chapter on a new cluster, up to its first question or exercise.
-    pub fn open(self, chapter: usize, console: &mut Console) -> Result<Lesson, CommandError> {
+    pub fn open(
+        self,
+        chapter: usize,
+        homework: Homework,
+        console: &mut Console,
+    ) -> Result<Lesson, CommandError> {
         let chapters = Rc::clone(&self.chapters);
         let first = chapters::first_on_cluster(&chapters, chapter);
         let options = SimulationOptions::new(chapters[first].config(self.seed));
@@ -105,21 +125,23 @@ impl Course {
         let baseline = Baseline::capture(simulation.cluster());
         let mut lesson = Lesson {
             simulation,
-            is_over: false,
+            ending: None,
             course: self,
             chapter,
-            step: 0,
+            step: chapters[chapter].steps.len(),
+            homework,
             baseline,
             shown_goals: Vec::new(),
-            solved_exercises: BTreeSet::new(),
+            has_offered_undo: false,
             solved_at: None,
         };
         // A chapter may continue on the cluster of the chapters before it, from `first` on. Replay
         // their commands quietly, to reach the state that they leave behind.
-        let is_quiet = true;
-        let earlier_steps = chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps);
-        for line in earlier_steps.flat_map(Step::commands) {
-            lesson.run_scripted_line(line, is_quiet, console)?;
+        for earlier in first..chapter {
+            for line in lesson.lines_of_chapter(earlier) {
+                let is_quiet = true;
+                lesson.run_scripted_line(&line, is_quiet, console)?;
+            }
         }
         lesson.play_chapter(chapter, console)?;
         Ok(lesson)
@@ -127,15 +149,36 @@ impl Course {
 }
 
 impl Lesson {
-    /// Runs a chapter up to its first question or exercise.
+    /// Runs the first chapter up to its first question or exercise.
     pub fn open(
         chapters: Vec<Chapter>,
-        chapter: usize,
         records: bool,
         console: &mut Console,
     ) -> Result<Lesson, CommandError> {
-        Course { chapters: chapters.into(), seed: LESSON_SEED, is_demo: false, records }
-            .open(chapter, console)
+        Course { chapters: chapters.into(), seed: LESSON_SEED, is_demo: false, records }.open(
+            0,
+            Homework::default(),
+            console,
+        )
+    }
+
+    /// Returns to the step at which the user has left. At a terminal, a lesson that was played to
+    /// its end begins again. The page shows one step at a time, so its reader may not be there yet.
+    pub fn resume(&mut self, console: &mut Console) -> Result<(), CommandError> {
+        if self.ending.take() == Some(Ending::Broken) {
+            return self.go_to_chapter(self.chapter, console);
+        }
+        if self.is_at_end() && !console.has_page {
+            return self.go_to_chapter(0, console);
+        }
+
+        console.last_key = None;
+        self.show_title(console)?;
+        print("You are back where you left off.", console)?;
+        if let Some(step) = self.step() {
+            print_step(step, console)?;
+        }
+        Ok(self.show_task(console)?)
     }
 
     /// Runs a student's statement, and continues the lesson if that solves the exercise.
@@ -145,6 +188,7 @@ impl Lesson {
         driver: &mut dyn Driver,
         console: &mut Console,
     ) -> Result<StatementOutcome, CommandError> {
+        self.restrict_hints(&mut input);
         input.check(|parsed, text| {
             driver.allow(parsed)?;
             Ok(self.allow(parsed, text)?)
@@ -159,17 +203,6 @@ impl Lesson {
 
         if asks_for_help {
             self.say(LESSON_COMMANDS, console)?;
-        }
-
-        // Warn if the hint of an error suggests a command that the exercise refuses. The hint is
-        // not split at hyphens, or the flag `--consistency` would look like that command.
-        if let Some(error) = &outcome.error
-            && let Some(hint) = error.diagnostic().hint
-        {
-            let mut words = hint.split([' ', ',', ';', ':', '`']);
-            if let Some(name) = words.find(|word| self.refuses(word)) {
-                self.say(&format!("This exercise does not allow `{name}`."), console)?;
-            }
         }
 
         if outcome.flow == Flow::Continue {
@@ -205,7 +238,7 @@ impl Lesson {
                 self.show_goals(console)?;
             }
             (Some(Step::Exercise(_)), LessonWord::Again) => {
-                self.simulation.return_to_checkpoint()?;
+                self.undo_moves()?;
                 self.say("The cluster is back at the start of the exercise.", console)?;
                 self.show_goals(console)?;
             }
@@ -216,17 +249,17 @@ impl Lesson {
             }
             (Some(Step::Exercise(exercise)), LessonWord::Solution) => {
                 // The solution was written for the cluster as it was when the exercise began.
-                self.simulation.return_to_checkpoint()?;
+                self.undo_moves()?;
                 self.play_solution(&exercise.solution, console)?;
                 self.check_exercise(console)?;
             }
             (Some(Step::Exercise(_)), LessonWord::Next) if self.is_solved() => {
                 self.continue_after_solving(console)?;
             }
+            (Some(Step::Exercise(exercise)), LessonWord::Next) => self.skip(exercise, console)?,
 
             // The word has no special meaning at this step. There is no step at a chapter's end.
-            (Some(_), LessonWord::Next) => self.play_from(self.step + 1, console)?,
-            (None, LessonWord::Next) => self.finish_chapter(console)?,
+            (_, LessonWord::Next) => self.finish_chapter(console)?,
             (_, LessonWord::Leave) => self.leave(console)?,
             (_, LessonWord::Again) => self.go_to_chapter(self.chapter, console)?,
             (_, LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution) => {
@@ -243,23 +276,42 @@ impl Lesson {
         exercise.goals.iter().map(status).collect()
     }
 
-    /// Prints the checklist if it has changed since it was last printed.
-    pub fn show_changed_goals(&mut self, console: &mut Console) -> io::Result<()> {
-        if self.goals() == self.shown_goals {
-            return Ok(());
+    /// Prints what the last line has changed: the checklist, and the offer to undo.
+    pub fn show_progress(&mut self, console: &mut Console) -> io::Result<()> {
+        if self.goals() != self.shown_goals {
+            self.show_goals(console)?;
         }
-        self.show_goals(console)
+        let offers_undo = self.offers_undo();
+        if offers_undo && !self.has_offered_undo {
+            print("You can undo your last move with `back`, or start over with `again`.", console)?;
+        }
+        self.has_offered_undo = offers_undo;
+        Ok(())
+    }
+
+    /// Returns true if the open exercise has had more moves than its solution. One of them may have
+    /// put the goal out of reach, but the student may also be on another good way.
+    pub fn offers_undo(&self) -> bool {
+        self.open_exercise().is_some_and(|exercise| {
+            !exercise.solution.is_empty()
+                && self.simulation.count_changes() > exercise.solution_length()
+        })
     }
 
     /// Ends the exercise if its goals are met. Without a page, the lesson then continues.
-    pub fn check_exercise(&mut self, console: &mut Console) -> Result<(), CommandError> {
+    fn check_exercise(&mut self, console: &mut Console) -> Result<(), CommandError> {
         if self.open_exercise().is_none() || !self.unmet_goals().is_empty() {
             return Ok(());
         }
-        self.solved_exercises.insert(self.step);
+        let own_moves = self.own_moves();
+        let is_own = own_moves.is_some();
+        if let Some(moves) = own_moves {
+            let has_solved = true;
+            self.homework.attempt(self.place(), moves, has_solved);
+        }
         self.show_goals(console)?;
-        self.record_solved();
-        print("=> Solved.", console)?;
+        self.record_solved(is_own);
+        print(if is_own { "=> Solved." } else { SOLVED_BY_LESSON }, console)?;
         if console.has_page {
             self.solved_at = self.simulation.bookmark();
             return Ok(());
@@ -267,10 +319,29 @@ impl Lesson {
         self.play_from(self.step + 1, console)
     }
 
-    /// Returns the number of this lesson if it is built in and all its exercises are solved.
+    /// Returns the student's answers and moves so far, as the file that `--answer` grades.
+    pub fn write_homework(&self) -> SavedScript {
+        let mut homework = self.homework.clone();
+        if let Some(moves) = self.unsuccessful_moves() {
+            let has_solved = false;
+            homework.attempt(self.place(), moves, has_solved);
+        }
+        homework.write(&self.course.chapters)
+    }
+
+    /// Returns true if the lesson has a question or an exercise.
+    pub fn has_tasks(&self) -> bool {
+        !tasks(&self.course.chapters).is_empty()
+    }
+
+    /// Returns the number of this lesson if it is built in, and the student has solved all its
+    /// exercises.
     pub fn solved_number(&self) -> Option<usize> {
-        let chapter = &self.course.chapters[self.chapter];
-        if self.solved_exercises.len() == chapter.exercises() { self.number() } else { None }
+        let number = self.number()?;
+        let is_solved = tasks(&self.course.chapters).iter().all(|task| {
+            !matches!(task.step, Step::Exercise(_)) || self.homework.solution(task.place).is_some()
+        });
+        if is_solved { Some(number) } else { None }
     }
 
     /// Returns the number of this lesson if it is built in.
@@ -280,11 +351,25 @@ impl Lesson {
 
     /// Returns true at the end of the last built-in lesson.
     pub fn ends_course(&self) -> bool {
-        self.number().is_some() && !self.has_next_chapter() && self.step().is_none()
+        self.number() == Some(*LESSON_COUNT) && self.is_at_end()
+    }
+
+    /// Returns true if `next` leads from the chapter's end to another chapter or lesson.
+    pub fn has_sequel(&self) -> bool {
+        self.has_next_chapter() || self.next_number().is_some()
+    }
+
+    fn next_number(&self) -> Option<usize> {
+        let next = self.number()? + 1;
+        if next <= *LESSON_COUNT { Some(next) } else { None }
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.step().is_none() && !self.has_next_chapter()
     }
 
     /// Returns the indices of the current chapter and step.
-    pub fn position(&self) -> (usize, usize) {
+    pub fn place(&self) -> (usize, usize) {
         (self.chapter, self.step)
     }
 
@@ -292,20 +377,6 @@ impl Lesson {
     pub fn steps_ahead(&self) -> usize {
         let later = self.course.chapters[self.chapter].steps.iter().skip(self.step + 1);
         later.filter(|step| !matches!(step, Step::Scene(_) | Step::Type(..))).count()
-    }
-
-    /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
-    pub fn refuses(&self, name: &str) -> bool {
-        let Some(exercise) = self.open_exercise() else { return false };
-        let Some(spec) = grammar::find(name) else { return false };
-        // Ignore aliases such as `set`, which appear in hints as ordinary words.
-        if spec.name != name {
-            return false;
-        }
-
-        let is_listed = exercise.allowed.is_empty()
-            || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
-        !is_listed && matches!(spec.effect, Effect::Reads | Effect::Writes)
     }
 
     /// Returns the words of each command that the current exercise allows. An empty list allows all
@@ -347,14 +418,70 @@ impl Lesson {
             return self.play_chapter(chapter, console);
         }
 
-        match self.course.clone().open(chapter, console) {
+        match self.course.clone().open(chapter, self.homework.clone(), console) {
             Ok(lesson) => *self = lesson,
             Err(error) => {
-                self.is_over = true;
+                self.ending = Some(Ending::Broken);
                 return Err(error);
             }
         }
         Ok(())
+    }
+
+    /// Returns the lines that complete a chapter: with the student's solutions, or else its own.
+    fn lines_of_chapter(&self, chapter: usize) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (index, step) in self.course.chapters[chapter].steps.iter().enumerate() {
+            match step {
+                Step::Type(line, _) => lines.push(line.clone()),
+                Step::Exercise(exercise) => lines.extend_from_slice(
+                    self.homework.solution((chapter, index)).unwrap_or(&exercise.solution),
+                ),
+                _ => {}
+            }
+        }
+        lines
+    }
+
+    /// Returns the student's moves in the current exercise, or `None` if the lesson has made some.
+    fn own_moves(&self) -> Option<Vec<String>> {
+        let moves = self.simulation.lines_since_checkpoint();
+        if moves.iter().any(|line| line.ends_with(TYPED_BY_LESSON)) { None } else { Some(moves) }
+    }
+
+    fn unsuccessful_moves(&self) -> Option<Vec<String>> {
+        self.open_exercise()?;
+        self.own_moves()
+    }
+
+    /// Returns to the start of the exercise. The homework keeps the moves that this undoes.
+    fn undo_moves(&mut self) -> Result<(), CommandError> {
+        if let Some(moves) = self.unsuccessful_moves() {
+            let has_solved = false;
+            self.homework.attempt(self.place(), moves, has_solved);
+        }
+        self.simulation.return_to_checkpoint()?;
+        Ok(())
+    }
+
+    /// Passes an unsolved exercise. The later steps describe the solved cluster, so the lesson
+    /// continues from its own solution.
+    fn skip(&mut self, exercise: &Exercise, console: &mut Console) -> Result<(), CommandError> {
+        self.undo_moves()?;
+        if !exercise.solution.is_empty() {
+            self.say("The lesson continues from its own solution.", console)?;
+            self.play_solution(&exercise.solution, console)?;
+            let is_own = false;
+            self.record_solved(is_own);
+        } else if self.steps_ahead() > 0 {
+            self.say(SKIPPED_WITHOUT_SOLUTION, console)?;
+        }
+        self.play_from(self.step + 1, console)
+    }
+
+    /// Goes to the end of the chapter without playing its steps.
+    pub(super) fn skip_rest_of_chapter(&mut self) {
+        self.step = self.course.chapters[self.chapter].steps.len();
     }
 
     /// Undoes the commands since the exercise was solved, and continues with the next step.
@@ -373,29 +500,27 @@ impl Lesson {
         if self.has_next_chapter() {
             return self.go_to_chapter(self.chapter + 1, console);
         }
-        Ok(self.leave(console)?)
+        match self.next_number() {
+            Some(number) => self.ending = Some(Ending::Next(number)),
+            None => self.leave(console)?,
+        }
+        Ok(())
     }
 
     fn leave(&mut self, console: &mut Console) -> io::Result<()> {
-        self.is_over = true;
+        self.ending = Some(Ending::Left);
         print("You have left the lesson.", console)
     }
 
     fn play_chapter(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
-        let Course { chapters, is_demo, .. } = self.course.clone();
-        let Chapter { title, continues, .. } = &chapters[chapter];
-        let kind = if is_demo { "" } else { "Lesson " };
-        emphasise(
-            &format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()),
-            console,
-        )?;
+        self.chapter = chapter;
+        self.show_title(console)?;
+        let Chapter { title, continues, .. } = &self.course.chapters[chapter];
         // The cluster's first chapter gives the recording its title, so only later ones need an
         // event for theirs.
         if *continues {
             self.simulation.narrate(RecordedEvent::Chapter { text: title.clone() });
         }
-        self.chapter = chapter;
-        self.solved_exercises.clear();
         self.play_from(0, console)
     }
 
@@ -420,8 +545,10 @@ impl Lesson {
                     self.say("[`kvsim lesson FILE` waits for your answer here]", console)?;
                 }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    self.solved_exercises.insert(self.step);
-                    self.record_solved();
+                    let has_solved = true;
+                    self.homework.attempt(self.place(), Vec::new(), has_solved);
+                    let is_own = true;
+                    self.record_solved(is_own);
                     print("=> Solved, because the goals were already met.", console)?;
                 }
                 Step::Question(_) | Step::Exercise(_) => break,
@@ -434,9 +561,7 @@ impl Lesson {
         self.simulation.set_checkpoint();
         // A read can spoil an exercise, for example by evicting a value or repairing a replica.
         self.simulation.counts_reads = self.exercise().is_some();
-        self.show_goals(console)?;
-        self.show_commands(console)?;
-        Ok(print(self.help(), console)?)
+        Ok(self.show_task(console)?)
     }
 
     /// Runs the lesson's own solution, and warns if that does not solve the exercise.
@@ -469,6 +594,10 @@ impl Lesson {
             input.check(|parsed, text| Ok(self.allow(parsed, text)?));
             input.typed.comment = TYPED_BY_LESSON;
             input.typed.is_quiet = is_quiet;
+            // The student could not follow a suggestion here, and it may give an exercise away.
+            if !self.course.is_demo {
+                input.typed.suggestions = Suggestions::Hidden;
+            }
 
             if console.interrupt.is_set() {
                 return Err(self.stop());
@@ -483,7 +612,7 @@ impl Lesson {
 
     /// Ends the lesson after Ctrl-C, and returns the error that says so.
     fn stop(&mut self) -> CommandError {
-        self.is_over = true;
+        self.ending = Some(Ending::Broken);
         if self.course.is_demo {
             return interrupt::stopped("demo");
         }
@@ -504,6 +633,7 @@ impl Lesson {
             self.say(COMMANDS_UNDONE, console)?;
         }
         if let Some(choice) = choice {
+            self.homework.choose(self.place(), choice);
             self.simulation.narrate(RecordedEvent::Choice { choice });
         }
         for paragraph in chapters::verdict(question, choice).paragraphs() {
@@ -517,58 +647,18 @@ impl Lesson {
         if let Some((_, word)) = COMMANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)) {
             return Some(*word);
         }
-        match text.to_ascii_lowercase().as_bytes() {
-            [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => {
-                Some(LessonWord::Choice(usize::from(letter - b'a')))
-            }
-            _ => self.parse_choice_text(text),
-        }
-    }
-
-    /// Parses the text of one of the current question's choices.
-    fn parse_choice_text(&self, text: &str) -> Option<LessonWord> {
-        let Step::Question(question) = self.step()? else { return None };
-        let typed = text.trim_end_matches('.');
-        for (index, choice) in question.choices.iter().enumerate() {
-            if choice.trim_end_matches('.').eq_ignore_ascii_case(typed) {
-                return Some(LessonWord::Choice(index));
-            }
+        let question = match self.step() {
+            Some(Step::Question(question)) => Some(question),
+            _ => None,
+        };
+        if let Some(choice) = chapters::parse_choice(text, question) {
+            return Some(LessonWord::Choice(choice));
         }
 
         // Any other number could be meant as a choice's position or as its text. It counts as a
         // choice that does not exist, so the lesson prompts for a letter.
-        if text.parse::<u64>().is_ok() { Some(LessonWord::Choice(usize::MAX)) } else { None }
-    }
-
-    /// Refuses a command that the exercise does not allow. Looking, waiting and going back are
-    /// always allowed.
-    fn allow(&self, parsed: &ParsedCommand, text: &str) -> Result<(), UsageError> {
-        let ParsedCommand { spec, command, effect, .. } = parsed;
-        if let Command::Session(SessionCommand::Reset { .. }) = command {
-            let instead =
-                "type `again` to start over, or `leave` to return to your own cluster".to_owned();
-            return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
-        }
-        let Some(exercise) = self.open_exercise() else { return Ok(()) };
-
-        // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
-        let name = match command {
-            Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.kind().name(),
-            Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
-            _ => spec.name,
-        };
-        let is_explain = name != spec.name;
-        let words_of_name = if is_explain { 2 } else { 1 };
-        let arguments: Vec<&str> = text.split(' ').skip(words_of_name).collect();
-        if exercise.allows(name, &arguments) || matches!(effect, Effect::Looks | Effect::Waits) {
-            return Ok(());
-        }
-
-        let instead =
-            format!("use only {}, or type `again` to start over", exercise.allowed_commands());
-        let has_other_form = exercise.allowed.iter().any(|allowed| allowed.name == name);
-        let place = if has_other_form { "this form in this exercise" } else { "this exercise" };
-        Err(UsageError::NotHere { command: name, place, instead })
+        let is_number = question.is_some() && text.parse::<u64>().is_ok();
+        if is_number { Some(LessonWord::Choice(usize::MAX)) } else { None }
     }
 
     pub(super) fn step(&self) -> Option<&Step> {
@@ -591,12 +681,30 @@ impl Lesson {
     }
 
     /// Returns true unless this is the last chapter.
-    pub fn has_next_chapter(&self) -> bool {
+    pub(super) fn has_next_chapter(&self) -> bool {
         self.chapter + 1 < self.course.chapters.len()
     }
 
     pub(super) fn unmet_goals(&self) -> Vec<String> {
         self.goals().into_iter().filter(|goal| !goal.is_met).map(|goal| goal.text).collect()
+    }
+
+    fn show_title(&self, console: &mut Console) -> io::Result<()> {
+        let Course { chapters, is_demo, .. } = &self.course;
+        let (number, count) = match self.number() {
+            Some(number) => (number, *LESSON_COUNT),
+            None => (self.chapter + 1, chapters.len()),
+        };
+        let kind = if *is_demo { "" } else { "Lesson " };
+        let title = &chapters[self.chapter].title;
+        emphasise(&format!("--- {kind}{number} of {count}: {title} ---"), console)
+    }
+
+    /// Prints what the lesson waits for.
+    fn show_task(&mut self, console: &mut Console) -> io::Result<()> {
+        self.show_goals(console)?;
+        self.show_commands(console)?;
+        print(self.help(), console)
     }
 
     /// Prints the checklist. It is not recorded, because the page draws its own.
@@ -631,8 +739,11 @@ impl Lesson {
         match self.step() {
             Some(Step::Question(_)) => "[type a letter, `next` or `leave`]",
             Some(_) => "[type a command, `hint`, `back`, `again`, `solution`, `next` or `leave`]",
-            None if self.has_next_chapter() => {
+            None if self.has_sequel() => {
                 "[end of the lesson: type `next`, `again`, `leave` or any command]"
+            }
+            None if self.number().is_none() && self.has_tasks() => {
+                "[end of the last lesson: `save NAME.kvsim` keeps your answers, `next` finishes]"
             }
             None => "[end of the last lesson: type `next` to finish, `again` or any command]",
         }
@@ -645,9 +756,9 @@ impl Lesson {
     }
 
     /// Records the end of the exercise, so that the page keeps its checklist.
-    pub(super) fn record_solved(&mut self) {
+    pub(super) fn record_solved(&mut self, is_own: bool) {
         let goals = self.goals().into_iter().map(|goal| goal.text).collect();
-        self.simulation.narrate(RecordedEvent::Solved { goals });
+        self.simulation.narrate(RecordedEvent::Solved { goals, own: is_own });
     }
 
     /// Records and prints a step.
@@ -655,37 +766,21 @@ impl Lesson {
         if let Some(event) = step.event() {
             self.simulation.narrate(event);
         }
-        for paragraph in step.paragraphs() {
-            if let Step::Conclude(_) = step {
-                emphasise(&paragraph, console)?;
-                continue;
-            }
-            // Only the choices of a question begin with a space.
-            let indent = if paragraph.starts_with(' ') { "  a) ".len() } else { 0 };
-            print_indented(&paragraph, indent, console)?;
-        }
-        Ok(())
+        print_step(step, console)
     }
 }
 
-pub(super) fn print(paragraph: &str, console: &mut Console) -> io::Result<()> {
-    print_indented(paragraph, 0, console)
-}
-
-/// Prints a title or a conclusion.
-fn emphasise(paragraph: &str, console: &mut Console) -> io::Result<()> {
-    let lines = fold(paragraph, width(console), 0);
-    console.output.answer("lesson", &Response::Emphasised(lines))
-}
-
-/// Prints a paragraph, and indents its lines after the first.
-fn print_indented(paragraph: &str, indent: usize, console: &mut Console) -> io::Result<()> {
-    let lines = fold(paragraph, width(console), indent);
-    console.output.answer("lesson", &Response::Demonstrated(lines))
-}
-
-fn width(console: &Console) -> usize {
-    console.output.style().width.min(MAX_WIDTH)
+fn print_step(step: &Step, console: &mut Console) -> io::Result<()> {
+    for paragraph in step.paragraphs() {
+        if let Step::Conclude(_) = step {
+            emphasise(&paragraph, console)?;
+            continue;
+        }
+        // Only the choices of a question begin with a space.
+        let indent = if paragraph.starts_with(' ') { "  a) ".len() } else { 0 };
+        print_indented(&paragraph, indent, console)?;
+    }
+    Ok(())
 }
 
 /// Drives a lesson's scripted lines. Some fail on purpose, so errors print as normal output.
@@ -730,6 +825,9 @@ impl Driver for Teacher {
 /// lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
+const SOLVED_BY_LESSON: &str = "=> Solved by the lesson, so it does not count as your solution.";
+const SKIPPED_WITHOUT_SOLUTION: &str =
+    "This exercise comes without a solution, so the next steps may not match the cluster.";
 const COMMANDS_UNDONE: &str = "Your commands were undone so that the lesson can continue.";
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and `hint` and `solution` \
                                help with an exercise. `again` starts over, `next` skips ahead, \

@@ -11,7 +11,8 @@ use serde::de::value::{self, StrDeserializer};
 pub(crate) struct Staging {
     scene: Option<SceneName>,
     headline: String,
-    clients: Vec<String>,
+    /// The name and the coordinator of each client.
+    clients: Vec<(String, String)>,
 }
 
 impl Staging {
@@ -29,12 +30,18 @@ impl Staging {
         Ok(&mut self.headline)
     }
 
-    /// Sets the coordinators of the two clients in all further steps.
-    pub(super) fn set_clients(&mut self, nodes: &str) -> Result<(), String> {
+    /// Sets the two clients of all further steps. Each is a coordinator, or `NAME@NODE`.
+    pub(super) fn set_clients(&mut self, text: &str) -> Result<(), String> {
         self.require_scene("# clients:")?;
-        self.clients = nodes.split_whitespace().map(str::to_owned).collect();
+        self.clients.clear();
+        for (number, word) in (1..).zip(text.split_whitespace()) {
+            self.clients.push(match word.split_once('@') {
+                Some((name, node)) => (name.to_owned(), node.to_owned()),
+                None => (format!("client {number}"), word.to_owned()),
+            });
+        }
         match self.clients.as_slice() {
-            [first, second] if first != second => Ok(()),
+            [(_, first), (_, second)] if first != second => Ok(()),
             _ => Err("`# clients:` takes two different nodes, such as `node1 node2`".to_owned()),
         }
     }

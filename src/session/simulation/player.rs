@@ -189,6 +189,11 @@ impl Player {
         let is_stopped_by_goto = entry.stop == Some(Stop::After(elapsed));
 
         self.await_effects(&mut result);
+        if let Err(error) = &mut result
+            && let Some(typed) = &entry.typed
+        {
+            typed.suggestions.apply(error);
+        }
 
         // Spoil the transaction of a failed step, so that the other steps cannot commit without it.
         entry.outcome.spoiled = None;

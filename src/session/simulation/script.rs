@@ -36,21 +36,37 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     };
 
     for entry in script_order(journal.past()) {
-        let Some(typed) = &entry.typed else { continue };
-        let Some(line) = line(entry) else { continue };
-        caveats.extend(caveat(entry));
-
-        let comment = typed.comment;
-        text += &format!("{line}{comment}\n");
-        // `goto` stopped this command halfway, so the script goes back to that time.
-        if let Some(time) = entry.stopped_at() {
-            text += &format!("goto {}{comment}\n", duration_literal(time.since_start()));
+        let lines = lines_of(entry);
+        if !lines.is_empty() {
+            caveats.extend(caveat(entry));
         }
+        text.extend(lines.into_iter().map(|line| line + "\n"));
     }
 
     text.extend(caveats.iter().map(|caveat| format!("# note: {caveat}\n")));
     text += &format!("# event hash {:016x}\n", player.cluster.inspect().event_hash());
     SavedScript { text, caveats: caveats.into_iter().collect() }
+}
+
+impl Simulation {
+    /// Returns the lines that repeat what has changed the cluster since the checkpoint.
+    pub fn lines_since_checkpoint(&self) -> Vec<String> {
+        let recent = self.journal.past().skip(self.journal.checkpoint());
+        let entries = script_order(recent.filter(|entry| entry.had_effect()));
+        entries.into_iter().flat_map(lines_of).collect()
+    }
+}
+
+/// Returns the lines that repeat an entry, with their comments. The script may need none.
+fn lines_of(entry: &Entry) -> Vec<String> {
+    let (Some(typed), Some(line)) = (&entry.typed, line(entry)) else { return Vec::new() };
+    let comment = typed.comment;
+    let mut lines = vec![format!("{line}{comment}")];
+    // `goto` stopped this command halfway, so the script goes back to that time.
+    if let Some(time) = entry.stopped_at() {
+        lines.push(format!("goto {}{comment}", duration_literal(time.since_start())));
+    }
+    lines
 }
 
 /// Moves every later change of shape before the first command that `goto` has stopped. The time of

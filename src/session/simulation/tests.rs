@@ -532,11 +532,11 @@ fn checkpoint_limits_undo() {
     let mut world = World::new();
     world.run("put a 1").unwrap();
     world.simulation.set_checkpoint();
-    assert!(!world.simulation.can_go_back());
+    assert_eq!(world.simulation.count_changes(), 0);
     assert!(!world.simulation.return_to_checkpoint().unwrap());
 
     world.run("put b 2").unwrap();
-    assert!(world.simulation.can_go_back());
+    assert!(world.simulation.count_changes() > 0);
     assert!(world.simulation.return_to_checkpoint().unwrap());
     assert_eq!(world.cluster().inspect().count(), 1);
 }

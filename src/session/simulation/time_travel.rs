@@ -137,9 +137,10 @@ impl Simulation {
         self.check_may_travel().is_ok()
     }
 
-    /// Returns true if `back` has a change to undo.
-    pub fn can_go_back(&self) -> bool {
-        self.journal.past().skip(self.journal.checkpoint()).any(|entry| self.is_change(entry))
+    /// Counts the changes that `back` can undo.
+    pub fn count_changes(&self) -> usize {
+        let recent = self.journal.past().skip(self.journal.checkpoint());
+        recent.filter(|entry| self.is_change(entry)).count()
     }
 
     pub fn can_redo(&self) -> bool {

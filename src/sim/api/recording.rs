@@ -111,10 +111,10 @@ pub enum RecordedEvent {
         /// The title of the picture.
         #[serde(skip_serializing_if = "Option::is_none")]
         headline: Option<String>,
-        /// The coordinators of two clients, if the picture has two.
+        /// The name and the coordinator of each client, if the picture has two.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         #[cfg_attr(test, ts(as = "Option<_>"))]
-        clients: Vec<String>,
+        clients: Vec<(String, String)>,
     },
     /// A paragraph of a chapter.
     Say { text: String, conclusion: bool },
@@ -124,8 +124,8 @@ pub enum RecordedEvent {
     Exercise { text: String, hint: String, solution: Vec<String> },
     /// The student answers the last question.
     Choice { choice: usize },
-    /// All goals of the last exercise are met.
-    Solved { goals: Vec<String> },
+    /// All goals of the last exercise are met, by the student's `own` moves or by the lesson's.
+    Solved { goals: Vec<String>, own: bool },
     /// A lesson replies to the student, for example with a hint.
     Feedback { text: String },
     /// A command asks for the place of a key, or for the ring.
@@ -194,7 +194,13 @@ pub enum RecordedEvent {
         until_us: Option<Time>,
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
-    Queues { lengths: BTreeMap<NodeName, usize> },
+    Queues {
+        lengths: BTreeMap<NodeName, usize>,
+        /// The requests per second that a cluster of one healthy node can serve. With more nodes,
+        /// that depends on the requests.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        capacity: Option<u64>,
+    },
     /// The tail of a node's WAL.
     Log {
         node: NodeName,
@@ -423,14 +429,15 @@ pub struct KeyReplicas {
 
 /// A multiple-choice question.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct QuizQuestion {
     /// The question.
     pub text: String,
     /// The possible answers.
     pub choices: Vec<String>,
-    /// The index of the right one.
-    pub correct: usize,
+    /// The index of the right one. A handout does not know it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub correct: Option<usize>,
     /// The explanation that follows the answer.
     pub why: String,
 }
@@ -454,6 +461,9 @@ pub struct NodeView {
     pub leader: Option<NodeName>,
     /// The newest term that it knows.
     pub term: u64,
+    /// The candidate that it has voted for in that term.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vote: Option<NodeName>,
     /// The nodes that it suspects.
     pub suspects: Vec<NodeName>,
     /// The nodes that it believes dead.
@@ -465,6 +475,10 @@ pub struct NodeView {
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Activity {
+    /// Attempts that have begun, if the nodes have a capacity. Here each retry counts.
+    #[serde(skip_serializing_if = "is_zero")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub arrived: u64,
     /// Requests that succeeded.
     pub ok: u64,
     /// Requests that had no effect.
@@ -489,6 +503,7 @@ fn is_zero(count: &u64) -> bool {
 
 impl AddAssign for Activity {
     fn add_assign(&mut self, other: Activity) {
+        self.arrived += other.arrived;
         self.ok += other.ok;
         self.failed += other.failed;
         self.indeterminate += other.indeterminate;
@@ -624,5 +639,12 @@ pub fn view_of(node: &Node, now: Time, name_of: impl Fn(NodeId) -> NodeName) -> 
     };
     let suspects = names_in(MemberState::Suspect);
     let dead = names_in(MemberState::Down);
-    NodeView { leader: agent.leader().map(&name_of), term: agent.election().term(), suspects, dead }
+    let election = agent.election();
+    NodeView {
+        leader: agent.leader().map(&name_of),
+        term: election.term(),
+        vote: election.hard_state().vote.map(&name_of),
+        suspects,
+        dead,
+    }
 }

@@ -41,12 +41,21 @@ fn back_undoes_a_read_only_in_an_exercise() {
 fn solved_lessons_survive_a_restart() {
     let home = tempfile::tempdir().unwrap();
     at_prompt(home.path(), SOLVE_FIRST);
-    at_prompt(home.path(), &format!("lesson 2; a; solution\n{SOLVE_FIRST}"));
+    at_prompt(home.path(), &format!("lesson 2; a; config vnodes 64\n{SOLVE_FIRST}"));
 
     assert_eq!(marked(&at_prompt(home.path(), "lesson\n")), ["1", "2"]);
     assert_eq!(marked(&output(home.path(), &["lesson"], "")), ["1", "2"]);
     let file = fs::read_to_string(home.path().join("kvsim/solved-lessons")).unwrap();
     assert_eq!(file, "\n1\n2");
+}
+
+#[test]
+fn prompt_offers_the_first_unsolved_lesson() {
+    let home = tempfile::tempdir().unwrap();
+    let greeting = || at_prompt(home.path(), "");
+    assert!(!greeting().contains("Continue the course"));
+    at_prompt(home.path(), &format!("{SOLVE_FIRST}lesson 3; a; addnode x --weight 0.1\n"));
+    assert!(greeting().contains("Continue the course with `lesson 2`."));
 }
 
 #[test]
@@ -84,7 +93,7 @@ fn course_ends_with_what_is_left() {
     let lines: Vec<String> = earlier.map(|number: u8| number.to_string()).collect();
     fs::write(home.path().join("kvsim/solved-lessons"), lines.join("\n")).unwrap();
 
-    let output = at_prompt(home.path(), "lesson 20; b; solution; next\n");
+    let output = at_prompt(home.path(), "lesson 20; b; config shed 500ms; advance 3s; next\n");
     let (_, ending) = output.split_once("The end of the course").unwrap();
     for part in ["solved 18 of 20", "Unsolved: 3, 7. Continue with `lesson 3`.", "Next, try"] {
         assert!(ending.contains(part), "{ending}");

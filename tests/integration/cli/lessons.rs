@@ -37,8 +37,8 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
         "put seat bob --via node3; put seat bob --via node3 --consistency one",
         "put seat bob --via node3",
     ),
-    ("addnode x --zone west; kill zone:b", "addnode x --zone b; kill zone:a"),
-    ("skew node4 -100ms; put apple 2 --via node4", "skew node5 -100ms; put apple 2 --via node5"),
+    ("addnode x --zone west; kill node1 node3 node5", "addnode x --zone b; kill zone:a"),
+    ("skew node4 -100ms; put apple v2 --via node4", "skew node5 -100ms; put apple v2 --via node5"),
     ("incr visits", "put visits 8 --if 6"),
     ("explain commit; goto 20.8s; kill node2", "commit; goto 20.1s; kill node2"),
     (
@@ -54,7 +54,7 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
 ];
 
 /// Attempts that avoid the idea of a lesson, each with the number of that lesson.
-const LAZY_SOLUTIONS: [(usize, &str); 26] = [
+const LAZY_SOLUTIONS: [(usize, &str); 30] = [
     (1, "kill node1"),
     (2, "addnode c; addnode d; addnode e; addnode f; addnode g"),
     (3, "config vnodes 1; addnode node4"),
@@ -64,14 +64,18 @@ const LAZY_SOLUTIONS: [(usize, &str); 26] = [
     (5, "config sync always"),
     (7, "restart node1; put apple v3"),
     (8, "skew node2 -1s; get apple --via node2 --consistency one"),
+    (8, "put apple 2; kill node2; put apple 3; restart node2; get apple --consistency 1"),
     (9, "put apple v3 --consistency all; explain put apple v3 --consistency all"),
     (9, "advance 2m"),
     (10, "get apple --via node2 --consistency one; advance 9s; advance 2m"),
     (11, "pause node5; advance 2500ms"),
     (12, "kill node1; advance 9s"),
+    (12, "partition node1; partition node2,node3; advance 5s; heal; advance 5s; partition node1"),
     (13, "heal; put seat bob --via node3"),
     (14, "addnode node7 --zone c; kill node1; kill node2; kill node7"),
-    (15, "put apple 1 --via node3; put apple 2 --via node4"),
+    (14, "addnode node7 --zone c; kill node2 node4 node6"),
+    (15, "put apple v2 --via node3; put apple v2 --via node4"),
+    (15, "put apple v2 --via node1; skew node3 -300ms; put apple v2 --via node3"),
     (16, "put visits 8"),
     (17, "commit; kill node2"),
     (17, "kill node2; commit"),
@@ -141,7 +145,7 @@ fn solution_commands(exercise: &Exercise) -> impl Iterator<Item = &str> {
 /// Returns the line that plays a lesson to its end, with the right answers and its own solutions.
 fn walkthrough(number: usize) -> String {
     let word = |step: &ChapterStep| match step {
-        ChapterStep::Question(question) => ('a'..).nth(question.correct).map(String::from),
+        ChapterStep::Question(question) => ('a'..).nth(question.correct.unwrap()).map(String::from),
         ChapterStep::Exercise(_) => Some("solution".to_owned()),
         _ => None,
     };
@@ -178,7 +182,7 @@ fn builtin_solutions_complete_lessons() {
             1,
         ));
         let places =
-            ["=> Right.", "  [ ] ", "=> Solved.", "[end of the"].map(|part| output.find(part));
+            ["=> Right.", "  [ ] ", "=> Solved by", "[end of the"].map(|part| output.find(part));
         assert!(places[0].is_some(), "{output}");
         assert!(places.is_sorted(), "{output}");
         assert!(!output.contains("warning:"), "{output}");
@@ -259,8 +263,11 @@ fn list_marks_solved_lessons() {
     assert_eq!(marked("lesson 1; b; removenode node1; next; b; config vnodes 32; leave"), "1 2");
     assert_eq!(marked("lesson 1; b; removenode node1; again"), "1");
     assert_eq!(marked("lesson 1; b; next"), "");
+    assert_eq!(marked("lesson 1; b; solution"), "");
+    assert_eq!(marked("lesson 1; b; solution; again; b; removenode node1"), "1");
+    assert_eq!(marked("lesson 5; b; solution; config sync always"), "");
     assert_eq!(marked("lesson 5; b; next; config sync always"), "");
-    assert!(played("lesson 1; b; solution; lesson").contains("Continue with `lesson 2`."));
+    assert!(played("lesson 1; b; removenode node1; lesson").contains("Continue with `lesson 2`."));
 
     let own = typed("# exercise: Write.\n# goal: writes = 1\n", "put a 1\nlesson\n");
     assert!(own.contains("=> Solved."), "{own}");
@@ -326,7 +333,7 @@ fn right_answers_follow_no_pattern() {
     let steps = lessons().into_iter().flat_map(|lesson| lesson.steps);
     let answers: Vec<usize> = steps
         .filter_map(|step| match step {
-            ChapterStep::Question(question) => Some(question.correct),
+            ChapterStep::Question(question) => question.correct,
             _ => None,
         })
         .collect();
@@ -415,7 +422,7 @@ fn slip_in_transfer_is_no_dead_end() {
 }
 
 #[test]
-fn exercise_corrects_hint_that_it_would_refuse() {
+fn error_in_an_exercise_suggests_no_refused_move() {
     let lesson = "begin; put a 1\n# exercise: Commit.\n# allowed: commit\n# goal: commits = 1\n";
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("own"), lesson).unwrap();
@@ -423,7 +430,38 @@ fn exercise_corrects_hint_that_it_would_refuse() {
     let notes = text(&output.stderr);
     let note = notes.lines().find(|line| line.contains("undo that step")).unwrap();
     assert!(!note.contains("abort"), "{output:?}");
-    assert_eq!(text(&output.stdout).matches("does not allow `begin`").count(), 1, "{output:?}");
+    assert!(!notes.contains("`begin`"), "{notes}");
+
+    for (line, refused) in [("put seat bob --via node3", "heal"), ("dell seat", "`del")] {
+        let output = played(&format!("lesson 13; c; {line}"));
+        let (_, error) = output.split_once("error[").unwrap();
+        assert!(error.contains("type `hint`") && !error.contains(refused), "{error}");
+    }
+    assert!(played("lesson 13; c; advnce 1s").contains("`advance"));
+    assert!(!played("lesson 7; b").contains("restart node1"));
+}
+
+#[test]
+fn more_moves_than_the_solution_bring_an_offer() {
+    let offers = |moves: &str| {
+        let lesson = "# exercise: Write.\n# goal: writes = 1\n# solution: get a; put a 1\n";
+        typed(lesson, moves).matches("You can undo your last move").count()
+    };
+    assert_eq!(offers("get a\nnodes\nget b\n"), 0);
+    assert_eq!(offers("get a\nget b\nput a 1\n"), 0);
+    assert_eq!(offers("get a\nget b\nget c\nget d\n"), 1);
+    assert_eq!(offers("get a; get b; get c\nagain\nget a\nget b; get c\n"), 2);
+}
+
+#[test]
+fn lesson_that_was_left_keeps_its_place() {
+    let output = played("lesson 6; a; kill node2; lesson 1; leave; lesson 6; kill node3");
+    let (_, back) = output.split_once("You are back where you left off.").unwrap();
+    assert!(back.contains("(now 2)") && back.contains("=> Solved."), "{output}");
+
+    // One that has ended begins again.
+    let output = played("lesson 1; b; solution; lesson 1");
+    assert_eq!(output.matches("One machine is not enough").count(), 2, "{output}");
 }
 
 /// A lesson once recommended a command line that kvsim refused.
@@ -500,6 +538,8 @@ fn goals_are_plain_phrases() {
     for (goal, phrase) in [
         ("cached a on node2 = yes", "a is in the cache of node2"),
         ("stale_reads >= 1", "stale reads: at least 1"),
+        ("cached a on node2 != no", "a is in the cache of node2"),
+        ("sync = never", "the setting sync is never (now interval)"),
         ("nodes < 3", "nodes: below 3 (now 3)"),
         ("leader != node1", "the leader is not node1 (now node1)"),
         ("value of a on node1 = 2", "a is 2 on node1 (now 1)"),
@@ -525,10 +565,8 @@ fn hints_name_the_advance_of_their_solution() {
 /// A clock that is seconds ahead loses no write: the later write gets a higher version.
 #[test]
 fn large_skew_does_not_solve_lost_write_exercise() {
-    let output = played(
-        "lesson 15; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; next",
-    );
-    assert!(output.contains("get apple\nb\n"), "{output}");
+    let output =
+        played("lesson 15; c; skew node1 +5s; put apple v2 --via node1; put apple v2 --via node2");
     assert!(!output.contains("Solved"), "{output}");
     // Both the lesson and the second put say why.
     assert_eq!(output.matches("Cassandra").count(), 2, "{output}");
@@ -575,7 +613,7 @@ fn lesson_is_isolated_from_session() {
 fn lesson_setup_cannot_be_undone() {
     let output = played("lesson 8; kill node2; a; back; goto 1ms; put apple 2; again; get apple");
     for part in
-        ["Your commands were undone", "old value\nv1\nRead from node2", "KV-E401", "KV-E142"]
+        ["Your commands were undone", "returned v1\nv1\nRead from node2", "KV-E401", "KV-E142"]
     {
         assert!(output.contains(part), "{part}: {output}");
     }
@@ -583,21 +621,21 @@ fn lesson_setup_cannot_be_undone() {
 
 #[test]
 fn custom_exercises_are_graded_in_order() {
+    const SOLVED_FIRST: &str = "Solved: Kill a node.\nSolved: Deliver a hint.\n";
     let two = "kill node2; advance 5s; put a 2; restart node2; advance 2s";
     assert_eq!(
         mark(OWN, &format!("{two}\naddnode node3\nexit")),
-        (0, "Solved 3 of 3 exercises.\n".to_owned())
+        (0, format!("Solved 3 of 3 exercises.\n{SOLVED_FIRST}Solved: Spread it.\n"))
     );
 
     let (code, output) =
         mark(OWN, &format!("{two}; save a.html; dump a.tsv; source answer; lesson 1"));
     assert_eq!(code, 1, "{output}");
     assert!(
-        output.starts_with(
-            "Solved 2 of 3 exercises.\n\
-                 Not solved: Spread it.\n\
-                 Missing: largest share of the ring: at most 40% (now 5"
-        ),
+        output.starts_with(&format!(
+            "Solved 2 of 3 exercises.\n{SOLVED_FIRST}Not solved: Spread it.\n\
+             Missing: largest share of the ring: at most 40% (now 5"
+        )),
         "{output}"
     );
     assert_eq!(output.matches("is not allowed in a solution").count(), 4);
@@ -675,7 +713,7 @@ fn invalid_lesson_reports_its_error() {
         ),
         ("# exercise: x\n#allow: put\n", "looks like `# allowed:`"),
         ("# exercise: x\n", "needs a `# goal:`"),
-        ("# exercise: x\n# goal: luck > 1\n", "line 2: there is no measure 'luck'"),
+        ("# exercise: x\n# goal: luck > 1\n", "line 2: there is no measure or setting 'luck'"),
         ("# exercise: x\n# goal: nodes = many\n", "'many' is not a number"),
         ("# exercise: x\n# goal: cached a on node1 > 1\n", "ends with `= yes` or `= no`"),
         ("# exercise: x\n# goal: state of node1 = ill\n", "is `up` or `down`"),

@@ -195,6 +195,35 @@ fn unknown_command_turns_red() {
 }
 
 #[test]
+fn homework_with_a_wrong_exercise_gets_two_of_three() {
+    let folder = temporary();
+    let chapters = [("One", "nodes_down = 1"), ("Two", "writes = 1"), ("Three", "nodes = 4")]
+        .map(|(title, goal)| format!("# chapter: {title}\n# exercise: {goal}\n# goal: {goal}\n"));
+    fs::write(folder.path().join("hw.kvsim"), chapters.concat()).expect("a lesson");
+
+    let mut terminal = spawn(folder.path(), &["lesson", "hw.kvsim"]);
+    see(&mut terminal, "lesson> ");
+    for (line, reply) in [
+        ("kill node1", "=> Solved."),
+        ("next", "Lesson 2 of 3"),
+        ("get a", "(nil)"),
+        ("next", "[end of the lesson"),
+        ("next", "Lesson 3 of 3"),
+        ("addnode node4", "`save NAME.kvsim` keeps your answers"),
+        ("save mine.kvsim", "can grade"),
+    ] {
+        shown_before(&mut terminal, &format!("{line}\r"), reply);
+        see(&mut terminal, "lesson> ");
+    }
+    assert_eq!(leave(terminal), 0);
+
+    let (grades, code) =
+        rest_of(spawn(folder.path(), &["lesson", "hw.kvsim", "--answer=mine.kvsim"]));
+    assert!(grades.contains("Solved 2 of 3") && grades.contains("Not solved: writes"), "{grades}");
+    assert_eq!(code, 1);
+}
+
+#[test]
 fn words_of_a_lesson_are_known() {
     let folder = temporary();
     let mut terminal = start_in_colour(folder.path(), "xterm");

@@ -711,14 +711,14 @@ fn recording_keeps_final_value_despite_sampling() {
 #[test]
 fn save_prefers_session_over_open_lesson() {
     assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 7"]).0.starts_with("put mine 1\n#"));
-    assert!(saved("a.kvsim", &["-c", "lesson 7"]).0.contains("put apple v1"));
+    assert!(saved("a.kvsim", &["-c", "lesson 7"]).0.contains("# answer to exercise 1"));
 }
 
 #[test]
 fn saved_lesson_includes_solution_with_note() {
     let (page, output) = saved("a.html", &["lesson", "13"]);
     assert!(page.contains("ann is hidden by bob"), "{output}");
-    assert!(output.contains("the page has the solutions"), "{output}");
+    assert!(output.contains("the page has the answers"), "{output}");
 }
 
 #[cfg(unix)]

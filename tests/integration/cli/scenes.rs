@@ -36,7 +36,7 @@ fn step<'a>(events: &'a [Value], start: &str) -> Vec<&'a Value> {
 #[test]
 fn scene_directly_precedes_each_paragraph() {
     let own = "#: None.\nput a 1\n# scene: race\nget a\n# headline: Two\n# headline: clients\n\
-               # clients: node2 node1\n#: First.\nput a 2\n#= Second.\nget a\n# scene: ring\n\
+               # clients: ann@node2 node1\n#: First.\nput a 2\n#= Second.\nget a\n# scene: ring\n\
                # question: Third?\n# right: a\n# wrong: b\n# continue: More\n#: None again.\n";
     for arguments in [&["run", "own"][..], &["run", "--demo", "own"], &["lesson", "own"]] {
         let (events, _) = saved(arguments, own);
@@ -45,10 +45,11 @@ fn scene_directly_precedes_each_paragraph() {
             .filter(|pair| pair[0]["type"] == "scene")
             .map(|it| json!([it[1]["text"], it[0]["name"], it[0]["headline"], it[0]["clients"]]))
             .collect();
+        let clients = [["ann", "node2"], ["client 2", "node1"]];
         let expected = [
-            json!(["First.", "race", "Two clients", ["node2", "node1"]]),
-            json!(["Second.", "race", null, ["node2", "node1"]]),
-            json!(["Third?", "ring", null, ["node2", "node1"]]),
+            json!(["First.", "race", "Two clients", clients]),
+            json!(["Second.", "race", null, clients]),
+            json!(["Third?", "ring", null, clients]),
         ];
         assert_eq!(scenes, expected, "{arguments:?}");
     }

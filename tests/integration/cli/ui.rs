@@ -492,7 +492,8 @@ fn lesson_reports_choice_goals_and_progress() {
     ui.run("hint");
     assert_eq!(paragraphs(&ui), before);
 
-    assert_eq!(ui.run("solution")["solved"], serde_json::json!([1]));
+    assert_eq!(ui.run("solution")["solved"], serde_json::json!([]));
+    assert_eq!(ui.run("again; removenode node1")["solved"], serde_json::json!([1]));
 }
 
 #[test]
@@ -518,7 +519,15 @@ fn undo_reopens_a_solved_exercise() {
         assert_eq!(ui.run(line)["lesson"], state, "{line}");
     }
     // Solving the first exercise twice does not solve the second one.
-    assert_eq!(ui.run("solution")["solved"], serde_json::json!([]));
+    let solved = ui.run("kill node1 --power-loss; restart node1");
+    assert_eq!(solved["solved"], serde_json::json!([]));
+}
+
+#[test]
+fn replayed_error_suggests_no_refused_move() {
+    let mut ui = Ui::start(&[]);
+    ui.run("lesson 13; c; put seat bob --via node3; advance 1s; back");
+    assert_eq!([ui.count("type `hint`"), ui.count("heal network")], [1, 0]);
 }
 
 #[test]
@@ -532,11 +541,15 @@ fn next_leaves_a_lesson_that_ends_with_its_exercise() {
 }
 
 #[test]
-fn lesson_starts_paused() {
+fn lesson_has_no_running_time() {
     let mut ui = Ui::start(&[]);
     ui.post("/speed", "1");
     ui.wait(|update| update["speed"] == 1.0);
     assert_eq!(ui.run("lesson 17")["speed"], 0.0);
+
+    // Nor can the page start its time.
+    ui.post("/speed", "1");
+    assert_eq!(ui.run("nodes")["speed"], 0.0);
 }
 
 #[test]

@@ -16,7 +16,7 @@ export type Pulse = { virtual_us: number, messages: Array<PulseMessage>, loads: 
 
 export type PulseMessage = { from?: string, to?: string, what: string, fate: 'delivered' | 'dropped' | 'cut' };
 
-export type QuizQuestion = { text: string, choices: Array<string>, correct: number, why: string };
+export type QuizQuestion = { text: string, choices: Array<string>, correct?: number, why: string };
 
 export type Recording = { events: Array<TimedEvent>, title: string, seed?: string, event_hash?: string, virtual_us: number, only_counted: number };
 
@@ -31,12 +31,12 @@ export type Sides = { sides: Array<Array<string>>, one_way: boolean };
 export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: string }
   | { "type": "answer", text: string, ok: boolean, plots?: Array<PlotImage> }
   | { "type": "chapter", text: string }
-  | { "type": "scene", name: SceneName, headline?: string, clients?: Array<string> }
+  | { "type": "scene", name: SceneName, headline?: string, clients?: Array<[string, string]> }
   | { "type": "say", text: string, conclusion: boolean }
   | { "type": "question" } & QuizQuestion
   | { "type": "exercise", text: string, hint: string, solution: Array<string> }
   | { "type": "choice", choice: number }
-  | { "type": "solved", goals: Array<string> }
+  | { "type": "solved", goals: Array<string>, own: boolean }
   | { "type": "feedback", text: string }
   | { "type": "focus", key?: string }
   | { "type": "ring", id: string, epoch: number, replicas: number, members: Array<RingMember>, next?: Array<RingMember>, stage?: string }
@@ -44,11 +44,11 @@ export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: st
   | { "type": "moved", id: string }
   | { "type": "network", partitions: Array<Sides>, faults: Array<string> }
   | { "type": "node", node: string, state: string, faults: Array<string> }
-  | { "type": "beliefs", nodes: Array<string>, leader?: string, term: number, suspects: Array<string>, dead: Array<string> }
+  | { "type": "beliefs", nodes: Array<string>, leader?: string, term: number, vote?: string, suspects: Array<string>, dead: Array<string> }
   | { "type": "figures", node: string, keys: number, expiring?: number, log_bytes: number, hints?: { [key in string]: number } }
   | { "type": "uncounted", node: string }
   | { "type": "clients", running: boolean, until_us?: number }
-  | { "type": "queues", lengths: { [key in string]: number } }
+  | { "type": "queues", lengths: { [key in string]: number }, capacity?: number }
   | { "type": "log", node: string, total: number, continues: boolean, records: Array<LogRecord>, synced: number, obsolete?: Array<number>, lost?: LogLoss }
   | { "type": "cache", node: string, entries: number, capacity: number, hits: number, misses: number, newest: Array<string>, oldest?: string }
   | { "type": "start" } & OperationStart
@@ -62,6 +62,6 @@ export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: st
   | { "type": "replaced", node: string, key: string, version?: string }
   | { "type": "hint", node: string, target: string, key: string, what: string }
   | { "type": "mark", kind: MarkKind, text: string, key?: string, ops: Array<number> }
-  | { "type": "counts", ms: number, ok: number, failed: number, indeterminate?: number, stale: number, conflict?: number, lost: number });
+  | { "type": "counts", ms: number, arrived?: number, ok: number, failed: number, indeterminate?: number, stale: number, conflict?: number, lost: number });
 
 export type TrafficSecond = { ok: number, errors: number, p99_us?: number };

@@ -1,39 +1,42 @@
-use std::sync::Arc;
-
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::*;
 use crate::command::measures::{MEASURES, Period, Unit};
-use crate::command::settings::SETTINGS;
-use crate::command::split::statements;
-use crate::command::{execute, parse};
+use crate::command::settings::{self, SETTINGS};
+use crate::session::input::parse_line;
+use crate::session::progress::NoProgress;
+use crate::session::simulation::{Simulation, SimulationOptions};
+use crate::session::{CtrlC, Session};
 
 /// A cluster during an exercise.
 struct Trial {
-    cluster: Cluster,
+    simulation: Simulation,
+    interrupt: CtrlC,
     baseline: Baseline,
 }
 
 impl Trial {
     /// Runs `setup` on a new cluster, and begins the exercise.
     fn new(nodes: usize, setup: &str) -> Trial {
-        let config = ClusterConfig { nodes, ..ClusterConfig::default() };
-        let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        let mut trial = Trial { baseline: Baseline::capture(&cluster), cluster };
+        let options = SimulationOptions::new(ClusterConfig { nodes, ..settings::defaults() });
+        let interrupt = CtrlC::default();
+        let (simulation, _) = Simulation::open(&options, None, false, interrupt.clone()).unwrap();
+        let baseline = Baseline::capture(simulation.cluster());
+        let mut trial = Trial { simulation, interrupt, baseline };
         trial.run(setup);
-        trial.baseline = Baseline::capture(&trial.cluster);
+        trial.baseline = Baseline::capture(trial.simulation.cluster());
         trial
     }
 
-    fn run(&mut self, script: &str) {
-        for statement in statements(script.as_bytes()).unwrap() {
-            let command = parse(statement.unwrap()).unwrap().command;
-            execute(&mut self.cluster, command, &mut |_| {}).unwrap();
+    fn run(&mut self, line: &str) {
+        let session: &mut dyn Session = &mut self.simulation;
+        for input in parse_line(line.as_bytes()) {
+            session.run(input, &mut NoProgress).unwrap();
         }
     }
 
     fn status(&self, goal: &str) -> GoalStatus {
-        ExerciseGoal::parse(goal).unwrap().status(&self.cluster, &self.baseline)
+        ExerciseGoal::parse(goal).unwrap().status(self.simulation.cluster(), &self.baseline)
     }
 
     fn meets(&self, goal: &str) -> bool {
@@ -44,9 +47,9 @@ impl Trial {
 #[test]
 fn clients_count_only_after_the_baseline() {
     let mut trial = Trial::new(1, "clients; advance 1s");
-    assert!(!trial.meets("p99 < 1s"));
+    assert!(!trial.meets("p50 < 1s"));
     trial.run("advance 1s");
-    assert!(trial.meets("p99 < 1s"));
+    assert!(trial.meets("p50 < 1s"));
     assert!(ExerciseGoal::parse("p99 < 5").is_err());
 }
 
@@ -54,7 +57,7 @@ fn clients_count_only_after_the_baseline() {
 fn interrupt_does_not_change_a_measure() {
     let mut trial = Trial::new(1, "put apple red");
     trial.run("addnode node2");
-    trial.cluster.session().set_interrupt(Arc::new(true.into()));
+    trial.interrupt.set(true);
     assert!(!trial.meets("moved < 20%"));
 }
 
@@ -87,7 +90,7 @@ fn every_rate_and_percentile_needs_enough_requests() {
 fn every_setting_is_a_goal() {
     let trial = Trial::new(3, "config capacity 100");
     for setting in SETTINGS {
-        let (name, value) = (setting.name, setting.value(trial.cluster.config()));
+        let (name, value) = (setting.name, setting.value(trial.simulation.cluster().config()));
         assert!(trial.meets(&format!("{name} = {value}")), "{name}");
         assert!(!trial.meets(&format!("{name} != {value}")), "{name}");
     }

@@ -55,7 +55,11 @@ impl Recorder {
 
         // Background operations are not counted when they end. A simulated client counts a request
         // itself, after its last attempt. A preload's burst would dwarf the run on the timeline.
-        let is_background = self.step.is_client_turn || world.clients.preload.contains(&op);
+        let is_preload = world.clients.preload.contains(&op);
+        if world.config.capacity.is_some() && !is_preload {
+            self.tape.count(world.now, Activity { arrived: 1, ..Activity::default() });
+        }
+        let is_background = self.step.is_client_turn || is_preload;
         if is_background {
             self.background_operations.insert(op);
         } else {

@@ -193,6 +193,7 @@ impl StateRecorder {
         let busy = world.hosts.values().filter(|host| host.queue.len() > 0);
         let event = RecordedEvent::Queues {
             lengths: busy.map(|host| (host.name.clone(), host.queue.len())).collect(),
+            capacity: capacity_of_only_node(world),
         };
         if let Some(event) = if_new(samples.last.replace(event.clone()), event) {
             samples.count += 1;
@@ -249,6 +250,12 @@ impl StateRecorder {
             self.views_limit.has_changed = true;
         }
     }
+}
+
+fn capacity_of_only_node(world: &World) -> Option<u64> {
+    let [member] = world.ring_members() else { return None };
+    let rate = world.config.capacity?.rate as f64;
+    Some((rate * world.hosts.get(member.id)?.weight).round() as u64)
 }
 
 /// Returns `event` unless it equals the one recorded `last`.
