@@ -97,10 +97,13 @@ export function openStep(number: number, plays = true) {
   });
 }
 
-/** The step that the tab showed before it was reloaded. */
+/** The step that the tab has shown last of each lesson, by title. The history brings one through a reload. */
 const reloaded: { title: string; step: number } | null = history.state;
+const lastSteps = new Map(reloaded ? [[reloaded.title, reloaded.step]] : []);
 effect(() => {
-  if (data.mode === "live" && hasSteps.value) history.replaceState({ title: title.value, step: stepNumber.value }, "");
+  if (data.mode !== "live" || !hasSteps.value) return;
+  lastSteps.set(title.value, stepNumber.value);
+  history.replaceState({ title: title.value, step: stepNumber.value }, "");
 });
 
 const progressOf = ({ run }: Pace) => run.all("say", "question", "exercise", "choice").length;
@@ -118,10 +121,10 @@ export function receive(update: Update) {
     if (!update.speed) lastPulse.value = undefined;
     lesson.value = update.lesson;
     if (steps.value.length && (renamed || !currentStep.value || progressOf(next) < progressOf(old))) {
-      // A reloaded page returns to its step, and a new tab continues after the student's last answer.
+      // A lesson that was left returns to its step, and a new tab continues after the student's last answer.
       const done = steps.value.findLastIndex((step) => lastOf(step, "choice") ?? lastOf(step, "solved"));
-      if (!old.run.events.length && reloaded?.title === update.title && steps.value[reloaded.step])
-        openStep(reloaded.step, false);
+      const left = renamed ? lastSteps.get(update.title) : undefined;
+      if (left !== undefined && steps.value[left]) openStep(left, false);
       else openStep(Math.max(0, done), done < 0);
     } else if (data.mode === "watch" || !old.run.events.length || renamed) toEnd();
     else {

@@ -4,7 +4,7 @@ import { layer, LOADING } from "./layers";
 import { acknowledgements, type Entry, type Operation } from "./model/run";
 import { Load } from "./model/load";
 import { cluster, currentStep, data, index, run } from "./player";
-import type { Layers, SceneName } from "./recording";
+import type { KeyReplicas, Layers, SceneName } from "./recording";
 import { chosenKey, draft, openNode, preview, replacedScene, stable } from "./view";
 
 /** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
@@ -118,6 +118,12 @@ const lastSilent = stable(() => {
   return last && { name: last.name, since: last.virtual_us, index: last.index };
 });
 
+/** The keys that commands have named so far, each with its replicas. */
+export const typedKeys = stable((): KeyReplicas[] => {
+  const starts = run.value.all("start").filter((start) => !start.sample && start.index <= index.value);
+  return [...new Map(starts.map(({ key, replicas }) => [key, { key, replicas }])).values()];
+});
+
 /** Returns the scene of a session without a lesson's directions. */
 function sessionScene(): SceneName {
   const { scene, nodes, asked } = cluster.value;
@@ -132,7 +138,7 @@ export const givenScene = computed((): SceneName => {
   const name = currentStep.value?.scene?.name ?? sessionScene();
   if (name === "movement" && !lastMovement.value) return "ring";
   if (name === "inside" && !inspected.value) return "ring";
-  if (name === "commit" && !cluster.value.commit) return "cluster";
+  if (name === "commit" && !cluster.value.commit && !typedKeys.value.length) return "cluster";
   if (name === "load" && !cluster.value.clients) return "cluster";
   if (name === "gossip" && !lastSilent.value) return "cluster";
   return name;
@@ -156,20 +162,20 @@ export const inside = during("inside", () => clicked.value ?? inspected.value);
 export const commit = during("commit", () => cluster.value.commit);
 export const silent = during("gossip", () => lastSilent.value);
 
-/** The replicas that a write waits for (W), and those that a read hears (R). */
-export const quorums = stable((): { W: string[]; R: string[] } | undefined => {
+/** The replicas that a write waits for, and those that a read hears. */
+export const quorums = stable((): { write: string[]; read: string[] } | undefined => {
   if (!focus.value) return undefined;
   if (isQuorumDraft.value) {
     // The worst case: the write reaches the first replicas, and the read asks the last ones.
     const replicas = focus.value.replicas.map(([name]) => name);
-    return { W: replicas.slice(0, draft.value!.write), R: replicas.slice(-draft.value!.read) };
+    return { write: replicas.slice(0, draft.value!.write), read: replicas.slice(-draft.value!.read) };
   }
   if (scene.value !== "quorums") return undefined;
   const begun = run.value.keys.get(focus.value.key)?.operations.filter(({ start }) => start.index <= index.value) ?? [];
   const write = begun.findLast(({ start }) => start.what !== "get");
   const read = begun.at(-1) === write ? undefined : begun.at(-1);
-  const [W, R] = [write, read].map((it) => (it ? acknowledgements(it, index.value) : []));
-  return { W, R };
+  const replicasOf = (request?: Operation) => (request ? acknowledgements(request, index.value) : []);
+  return { write: replicasOf(write), read: replicasOf(read) };
 });
 
 /** The stale read, conflict or lost write that the title names. A later request takes its place. */

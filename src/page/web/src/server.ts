@@ -11,7 +11,6 @@ import {
   endVisit,
   index,
   isRewound,
-  isStepOpen,
   lastPulse,
   lesson,
   moving,
@@ -107,7 +106,7 @@ function controlTime() {
   });
 }
 
-/** Lets time run as soon as the page shows the present. In a lesson, only the play button starts it. */
+/** Lets time run as soon as the page shows the present. In a lesson, only commands let it pass. */
 export function runTimeSoon() {
   if (!lesson.peek()) isTimeHeld.value = true;
 }
@@ -251,13 +250,12 @@ export async function updatePreview(key?: string) {
   isPreviewing = false;
 }
 
-/** Plays the recording. At its end a step or a saved page begins again, and a live cluster's time runs on. */
+/** Plays the recording. At its end a step or a saved page begins again, and the sandbox's time runs on. */
 export function togglePlay() {
-  const isTask = data.mode === "live" && isStepOpen.value;
   // A pause in the present stays in the present, however long kvsim takes to stop.
   if (moving.value && atEnd.value) setSpeed(0);
   else if (moving.value) playing.value = false;
-  else if (atEnd.value && currentStep.value && !isTask) openStep(stepNumber.value);
+  else if (atEnd.value && currentStep.value) openStep(stepNumber.value);
   else {
     if (atEnd.value && data.mode === "saved") seek(0);
     else if (atEnd.value) setSpeed(rate.value);

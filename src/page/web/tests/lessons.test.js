@@ -217,21 +217,92 @@ pageTest("with reduced motion, a step shows its finished picture at once", async
   await page.waitForFunction(() => document.getAnimations().some(({ effect }) => effect.target.matches(".tile.row0")));
 });
 
-pageTest("Undo takes back a read, also after a reload, and nothing calls the student stuck", async (page, t) => {
-  await openCourse(page, t);
-  await start(page, "The cache");
-  await continueTo(page, "Exercise");
-  assert.ok(await button(page, "Undo").isDisabled());
-  await button(page, "get d").click();
-  await shows(page, ".goals .met", "d is in the cache");
-  assert.doesNotMatch(await page.innerText(".lesson"), /Stuck/);
+pageTest(
+  "Undo takes back a read, also after a reload, and is offered after more moves than the solution has",
+  async (page, t) => {
+    await openCourse(page, t);
+    await start(page, "The cache");
+    await continueTo(page, "Exercise");
+    assert.ok(await button(page, "Undo").isDisabled());
+    await button(page, "get d").click();
+    await shows(page, ".goals .met", "d is in the cache");
+    assert.equal(await page.locator(".offer").count(), 0);
+    for (const line of ["get b", "get c"]) await button(page, line).click();
+    await shows(page, ".offer", "undo your last move, or start over");
 
-  await page.reload();
-  await button(page, "Undo").click();
-  await shows(page, ".goals .met", "a is in the cache");
-  for (const line of ["get c", "get a", "get d"]) await button(page, line).click();
+    await page.reload();
+    for (let moves = 3; moves > 0; moves--) await button(page, "Undo").click();
+    await shows(page, ".goals .met", "a is in the cache");
+    for (const line of ["get c", "get a", "get d"]) await button(page, line).click();
+    await verdict(page);
+    assert.equal(await page.textContent(".verdict"), "Solved.");
+  },
+);
+
+pageTest("Back, Forward and a click on the open lesson keep its answers and moves", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "The ring");
+  await start(page, "Replicas");
+  await continueTo(page, "Exercise");
+  await button(page, "kill node2").click();
+  const isInExercise = async () => {
+    await shows(page, ".goals", "(now 2)");
+    await page.locator('.node.down[title^="node2,"]').waitFor();
+  };
+  await isInExercise();
+
+  await page.goBack();
+  await shows(page, "h1", "The ring");
+  await page.goBack();
+  await page.locator("main.live").waitFor();
+  for (const title of ["The ring", "Replicas"]) {
+    await page.goForward();
+    await shows(page, "h1", title);
+  }
+  await isInExercise();
+  await start(page, "Replicas");
+  await isInExercise();
+
+  await button(page, "kill node3").click();
   await verdict(page);
-  assert.equal(await page.textContent(".verdict code"), "get a; get d");
+  while ((await kindOfStep(page)) !== "Question") await button(page, "Back").click();
+  await shows(page, ".chosen", "Yes, at once");
+});
+
+pageTest("a solution that was shown earns no tick, and the lesson can be taken again", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, LESSONS[0].title);
+  await continueTo(page, "Exercise");
+  await button(page, "Show the solution").click();
+  await shows(page, ".verdict", "To solve the exercise yourself, start over.");
+  await next(page);
+  assert.equal(await page.locator(".lessons small").count(), 0);
+
+  await button(page, "Take the lesson again").click();
+  await shows(page, ".step-text h2", "Step 1");
+  await solve(page, LESSONS[0].solutions);
+  assert.equal(await page.locator(".lessons small").count(), 1);
+});
+
+pageTest("Space starts no clock in an exercise", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Hints and repair");
+  await continueTo(page, "Exercise");
+  const speeds = [];
+  page.on("request", (request) => request.url().includes("/speed") && speeds.push(request.postData()));
+  await page.keyboard.press("Space");
+  await button(page, "repair").click();
+  await verdict(page);
+  assert.deepEqual(speeds, []);
+});
+
+pageTest("a handout takes a choice without judging it", async (page, t) => {
+  const handout = write("handout.kvsim", "# question: Which?\n# choice: This\n# choice: That\n#: Thanks.\n");
+  await page.goto((await serve(t, "ui", "--no-open", handout)).url);
+  await page.locator(".step-text .choice").last().click();
+  await shows(page, ".chosen", /That\s+your answer/);
+  assert.equal(await page.locator(".verdict, .right").count(), 0);
+  await next(page);
 });
 
 pageTest("a solved exercise keeps its controls, and the lesson continues from the solution", async (page, t) => {
@@ -337,6 +408,7 @@ pageTest("progress survives a restart, and the ending says what is left", async 
   server.kill();
 
   await openUi(page, t);
+  await button(page, "Continue with lesson 2").waitFor();
   await start(page, LESSONS.at(-1).title);
   await solve(page, LESSONS.at(-1).solutions);
   await button(page, "Finish").click();
@@ -389,7 +461,7 @@ pageTest("a picture uses no term before the lesson does", async (page, t) => {
   assert.doesNotMatch(await stage(), /hint/);
 });
 
-pageTest("the cards show the subject of a lesson: zones, timestamps and keys", async (page, t) => {
+pageTest("the cards show the subject of a lesson: zones and timestamps", async (page, t) => {
   await openCourse(page, t);
   await start(page, "Zones");
   assert.deepEqual(await page.locator(".zone.solid").allTextContents(), Array(3).fill("zone b"));
@@ -402,6 +474,58 @@ pageTest("the cards show the subject of a lesson: zones, timestamps and keys", a
 
   await start(page, "Transactions");
   await continueTo(page, "Exercise");
-  await shows(page, ".node .key-label", "bob =");
   assert.doesNotMatch(await page.innerText(".stage"), /goto/);
+});
+
+pageTest("a lesson draws what its paragraph names", async (page, t) => {
+  const continueUntil = async (text) => {
+    while (!(await page.textContent(".paragraph")).includes(text)) {
+      const kind = await kindOfStep(page);
+      if (kind === "Question") await page.locator(".step-text .choice").first().click();
+      if (kind === "Exercise") await button(page, "Show the solution").click();
+      if (kind === "Question" || kind === "Exercise") await verdict(page);
+      await next(page);
+    }
+  };
+  await openCourse(page, t);
+  await start(page, "The ring");
+  await continueUntil("node3 leaves,");
+  assert.equal(await page.locator(".node").count(), 3);
+
+  await start(page, "Quorums");
+  await continueUntil("in both quorums");
+  assert.deepEqual(await node(page, "node2").locator(".quorum-of").allTextContents(), ["write", "read"]);
+  assert.equal(await page.locator(".bands rect").count(), 4);
+  assert.doesNotMatch(await page.innerText(".stage"), /write back/);
+
+  await start(page, "The leader");
+  await continueUntil("has elected");
+  await shows(page, ".node.leader", "3 of 5 votes");
+
+  await start(page, "A partition");
+  assert.deepEqual(await page.locator(".client b").allTextContents(), ["ann", "bob"]);
+
+  await start(page, "Transactions");
+  assert.deepEqual(await page.locator(".row-of-key > b").allTextContents(), ["ann", "bob"]);
+  await continueUntil("as intents");
+  assert.equal(await page.locator(".commit .intent").count(), 6);
+  await continueUntil("a single write");
+  await shows(page, ".record", "committed");
+  await continueUntil("node5 aborts");
+  await shows(page, ".commit figcaption", "node5 found an intent on ann, and aborted");
+
+  await start(page, "Retries");
+  await continueUntil("retry storm");
+  const [arrivals, capacity] = await Promise.all(
+    ["path.arrivals", ".capacity path"].map((selector) => page.locator(selector).evaluate((it) => it.getBBox().y)),
+  );
+  assert.ok(arrivals < capacity);
+  assert.ok((await page.locator(".long-queue i").count()) > 50);
+
+  await page.setViewportSize({ width: 390, height: 844 });
+  await start(page, "Clocks");
+  await shows(page, ".node:visible", "1.0");
+  await start(page, "Zones");
+  await continueUntil("a copy of every key");
+  await shows(page, '.node[title^="node7,"]', /zone c.*1,000 copies/);
 });

@@ -27,3 +27,14 @@ export function progressOf(run: Run, commit: Operation, index: number) {
     record: record && newest(run, record, index)?.value,
   };
 }
+
+/** Returns the request that has aborted a commit, because it found one of its intents. */
+export function aborterOf(run: Run, commit: Operation, index: number) {
+  const record = recordOf(commit, index);
+  if (!record || run.keys.get(record.key)?.stores.some(({ value }) => value === "committed")) return undefined;
+  const keys = commit.commit!.keys.map(({ key }) => key);
+  const aborts = run
+    .all("phase")
+    .filter((it) => it.name === "abort the other" && it.index > record.index && it.index <= index);
+  return aborts.flatMap(({ op }) => run.operations.get(op)?.start ?? []).find(({ key }) => keys.includes(key));
+}

@@ -6,6 +6,8 @@ export interface Rates {
   us: number;
   ok: number;
   failed: number;
+  /** The requests and their retries, if the nodes have a capacity. */
+  arrived: number;
 }
 
 const MAX_POINTS = 40;
@@ -58,13 +60,14 @@ export class Load {
 
 /** Returns the operations per second in a span of virtual time. A count that overlaps it adds its share. */
 export function ratesBetween(counts: Entry<"counts">[], from: number, to: number) {
-  let [ok, failed] = [0, 0];
+  let [ok, failed, arrived] = [0, 0, 0];
   for (const count of counts) {
     const overlap = Math.min(to, count.virtual_us) - Math.max(from, count.virtual_us - count.ms * 1000);
     if (overlap <= 0) continue;
     const weight = ((overlap / count.ms) * 1000) / (to - from);
     ok += count.ok * weight;
     failed += (count.failed + (count.indeterminate ?? 0)) * weight;
+    arrived += (count.arrived ?? 0) * weight;
   }
-  return { ok, failed };
+  return { ok, failed, arrived };
 }

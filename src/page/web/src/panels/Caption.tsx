@@ -6,8 +6,9 @@ import { counted, shorten, shortTimestamp } from "../model/text";
 import { cluster, currentStep, data, index, isStepOpen, mayShow, mentions, playing, run } from "../player";
 import { arcs, batch, focus, givenScene, movement, operation as request, scene, titleMark } from "../scene";
 import type { SceneName } from "../recording";
-import { gone, sendInPresent } from "../server";
+import { controls, gone, sendInPresent } from "../server";
 import { chosenKey, draft, openNode, panel, replacedScene, resetView } from "../view";
+import { isExplained } from "../picture/Wires";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
@@ -75,16 +76,7 @@ function Details() {
         </button>
       </>
     );
-  if (isUntouched.value)
-    return (
-      <>
-        New here?{" "}
-        <button class="link" disabled={gone.value} onClick={() => sendInPresent("lesson 1")}>
-          Start with lesson 1
-        </button>
-        , or choose a scenario, click a node, or type a command.
-      </>
-    );
+  if (isUntouched.value) return <Welcome />;
   // The title and the transcript have said what went wrong.
   const isEcho = latest?.type === "mark" && latest.text.split(" ")[0] === command?.text.split(" ")[0];
   const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem && !isEcho && isIntroduced(latest);
@@ -106,6 +98,22 @@ function Details() {
   );
 }
 
+/** Offers the first lesson that is not solved. */
+function Welcome() {
+  const { solved = [] } = controls.value;
+  const next = data.mode === "live" ? data.lessons.findIndex((_, i) => !solved.includes(i + 1)) + 1 : 0;
+  if (!next) return <>Choose a scenario, click a node, or type a command.</>;
+  return (
+    <>
+      {!solved.length && "New here? "}
+      <button class="link" disabled={gone.value} onClick={() => sendInPresent(`lesson ${next}`)}>
+        {solved.length ? "Continue" : "Start"} with lesson {next}
+      </button>
+      , or choose a scenario, click a node, or type a command.
+    </>
+  );
+}
+
 function hasFailed(command: Entry<"command">): boolean {
   const next = run.value.all("command", "answer").find((event) => event.index > command.index);
   return next?.type === "answer" && !next.ok && next.index <= index.value;
@@ -113,6 +121,7 @@ function hasFailed(command: Entry<"command">): boolean {
 
 function isIntroduced(event: Entry): boolean {
   if (event.type === "mark" && event.kind === "election") return mayShow("leader");
+  if (event.type === "send" || event.type === "arrive") return isExplained(run.value.messages.get(event.id)!);
   return event.type !== "hint" || mayShow("hint");
 }
 

@@ -2,7 +2,7 @@ import { useSignal, useSignalEffect } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
-import { currentStep, data, heading, lesson, openStep, run } from "../player";
+import { currentStep, data, heading, lesson, run } from "../player";
 import type { ListedLesson } from "../recording";
 import { controls, gone, refusal, save, sendInPresent } from "../server";
 import { chapter, chapters, dark, openChapter } from "../view";
@@ -71,11 +71,7 @@ const AFTER_COURSE =
 function Lessons({ lessons }: { lessons: ListedLesson[] }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const numbered = lessons.map((lesson, i) => ({ ...lesson, number: i + 1 }));
-  const start = (number: number) => {
-    sendInPresent(`lesson ${number}`);
-    // The open lesson may be chosen again, and then the update looks like any other.
-    if (currentStep.value) openStep(0);
-  };
+  const start = (number: number) => number !== controls.value.lesson_number && sendInPresent(`lesson ${number}`);
   const solved = numbered.filter(({ number }) => controls.value.solved?.includes(number));
 
   // The list is also the ending, and opens when the student leaves the last lesson at its end.

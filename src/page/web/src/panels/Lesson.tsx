@@ -60,6 +60,11 @@ export function Lesson({ step }: { step: Step }) {
           </button>
         )}
       </nav>
+      {controls.value.lesson === "end" && !remaining.value && (
+        <button class="link restart" disabled={gone.value} onClick={() => sendInPresent("again")}>
+          Take the lesson again
+        </button>
+      )}
       <Output step={step} />
     </section>
   );
@@ -90,11 +95,18 @@ function Choices({ question, step }: { question: Entry<"question">; step: Step }
   const isOpen = isStepOpen.value;
   const chosen = data.mode === "saved" ? answers.value.get(question) : lastOf(step, "choice")?.choice;
   const choose = (choice: number) => (data.mode === "saved" ? reveal(question, choice) : sendInPresent(letter(choice)));
+  // A handout does not know the answer.
+  const { correct } = question;
   return (
     <>
       {question.choices.map((text, i) => (
         <button
-          class={classes({ choice: true, right: !isOpen && i === question.correct, chosen: i === chosen })}
+          class={classes({
+            choice: true,
+            right: !isOpen && i === correct,
+            chosen: i === chosen,
+            judged: correct !== undefined,
+          })}
           disabled={!isOpen || gone.value}
           onClick={() => choose(i)}
         >
@@ -102,13 +114,12 @@ function Choices({ question, step }: { question: Entry<"question">; step: Step }
           <span>
             <Prose text={text} />
           </span>{" "}
-          {i === chosen && <small>{i === question.correct ? "✓" : "✕"} your answer</small>}
+          {i === chosen && <small>{correct !== undefined && (i === correct ? "✓" : "✕")} your answer</small>}
         </button>
       ))}
-      {!isOpen && (
+      {!isOpen && correct !== undefined && (
         <p class="verdict">
-          <b>{chosen === question.correct ? "Right." : `The answer is ${letter(question.correct)}.`}</b>{" "}
-          <Prose text={question.why} />
+          <b>{chosen === correct ? "Right." : `The answer is ${letter(correct)}.`}</b> <Prose text={question.why} />
         </p>
       )}
     </>
@@ -149,6 +160,7 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
           This file only plays a recording. Run <code>kvsim ui</code> to try the exercise.
         </p>
       )}
+      {isOpen && controls.value.offers_undo && <p class="note offer">You can undo your last move, or start over.</p>}
       {(isOpen || isAtExercise.value) && (
         <div class="buttons aids">
           {isOpen && exercise.hint && link("Hint", () => (showsHint.value = !showsHint.value))}
@@ -165,10 +177,12 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
       )}
       {solved && (
         <p class="verdict">
-          {isLive && <b>Solved. </b>}
-          {hasSolution && (
+          {solved.own ? (
+            <b>Solved.</b>
+          ) : (
             <>
-              A solution: <code>{words(solutionOf(exercise))}</code>
+              <b>A solution:</b> <code>{words(solutionOf(exercise))}</code>
+              {isAtExercise.value && ". To solve the exercise yourself, start over."}
             </>
           )}
         </p>

@@ -42,7 +42,7 @@ const hasClients = computed(() =>
 export function Timeline() {
   const hasStrip = data.mode === "live" && !currentStep.value;
   const hasPlot = !hasStrip && (hasClients.value || !!run.value.recording.only_counted);
-  const play = data.mode === "live" && atEnd.value ? "Let time run" : "Play";
+  const play = hasStrip && atEnd.value ? "Let time run" : "Play";
   return (
     <section class="timeline" aria-label="Time">
       {hasPlot && <PlotCaption />}

@@ -37,7 +37,7 @@ export function status(): string | undefined {
     case "inside":
       return openNode.value ? undefined : (ofNews() ?? (trouble && afterTrouble(ofStillPicture())));
     case "commit":
-      return ofNews() ?? afterTrouble(ofCommit(commit.value!));
+      return ofNews() ?? (commit.value ? afterTrouble(ofCommit(commit.value)) : trouble);
     case "gossip":
       return ofNews() ?? ofGossip(silent.value!.name);
     case "ring":
@@ -233,7 +233,7 @@ function ofWaiting({ start, messages, phases }: Operation): string {
 }
 
 function ofQuorums(): string {
-  const both = quorums.value?.W.filter((name) => quorums.value!.R.includes(name)) ?? [];
+  const both = quorums.value?.write.filter((name) => quorums.value!.read.includes(name)) ?? [];
   return both.length
     ? `Even in the worst case, the read meets the write on ${listed(both)}`
     : "The read can miss the write";

@@ -10,8 +10,9 @@ import { focus, load, operation, scene } from "../scene";
 import { openNode, stable } from "../view";
 import { Clients } from "./Clients";
 import { type Content, Layout } from "./layout";
-import { linesOfCards, Nodes } from "./Nodes";
+import { hasTileNotes, linesOfCards, Nodes } from "./Nodes";
 import { Particles } from "./Particles";
+import { Quorums } from "./Quorums";
 import { Wires } from "./Wires";
 
 const MAX_BUSIEST = 5;
@@ -43,6 +44,7 @@ const content = stable((): Content => ({
   inFocus: inFocus(),
   partitions: cluster.value.network?.partitions ?? [],
   lines: linesOfCards.value,
+  hasTileNotes: hasTileNotes.value,
   hasClients: hasClients.value,
 }));
 
@@ -59,6 +61,7 @@ export function Circle() {
       ref={box}
       style={{ "--nodes": content.value.names.length, "--bands": Number(hasClients.value) }}
     >
+      <Quorums layout={layout.value} />
       <Wires layout={layout.value} />
       <Particles layout={layout.value} />
       <Clients layout={layout.value} />

@@ -20,15 +20,18 @@ interface Client {
 /** Returns the clients that a lesson names, or else the one that has sent the request on the wires. */
 function namedClients(layout: Layout): Client[] {
   const shown = operation.value && layout.nodes.has(operation.value.start.node) ? operation.value : undefined;
-  const coordinators = currentStep.value?.scene?.clients?.filter((name) => layout.nodes.has(name));
-  if (!coordinators?.length)
+  const named = currentStep.value?.scene?.clients?.filter(([, node]) => layout.nodes.has(node));
+  if (!named?.length)
     return shown ? [{ label: "client", place: layout.cornerOf(shown.start.node), request: shown }] : [];
 
-  const sender = Math.max(0, coordinators.indexOf(shown?.start.node ?? ""));
+  const sender = Math.max(
+    0,
+    named.findIndex(([, node]) => node === shown?.start.node),
+  );
   const taken: Box[] = [];
-  return coordinators.map((name, i) => {
-    taken.push(layout.cornerOf(name, taken));
-    return { label: `client ${i + 1}`, place: taken[i], request: i === sender ? shown : undefined };
+  return named.map(([label, node], i) => {
+    taken.push(layout.cornerOf(node, taken));
+    return { label, place: taken[i], request: i === sender ? shown : undefined };
   });
 }
 

@@ -1,32 +1,31 @@
 // All keys of a commit and its record, as each replica holds them.
 import type { ComponentChildren } from "preact";
 import { isDown } from "../model/cluster";
-import { heldBy, progressOf, recordOf } from "../model/commit";
-import type { Entry } from "../model/run";
+import { aborterOf, heldBy, progressOf, recordOf } from "../model/commit";
+import type { Entry, Operation } from "../model/run";
 import { counted } from "../model/text";
 import { Badge, classes, KeyButton } from "../panels/parts";
 import { cluster, index, run } from "../player";
 import type { KeyReplicas } from "../recording";
-import { commit, hueOf } from "../scene";
+import { commit, hueOf, typedKeys } from "../scene";
 
 type Store = Entry<"store"> | undefined;
 
+const MAX_KEYS = 4;
+
+/** Before a lesson's first commit, the figure has the keys that the lesson has used. */
 export function Commit() {
-  if (!commit.value) return null;
-  const { keys, omitted } = commit.value.commit!;
-  const record = recordOf(commit.value, index.value);
-  const isDeleted = record && heldBy(run.value, record, index.value).some(({ store }) => store && !store.value);
-  // A replica that is down keeps its intents, although the others have resolved theirs.
-  const hasIntent = keys.some((key) => heldBy(run.value, key, index.value).some(({ store }) => store?.intent));
-  const isOver = isDeleted && !progressOf(run.value, commit.value, index.value).intents;
-  const leftover = hasIntent ? " The intents that some replicas still have are outdated." : "";
+  const { keys, omitted } = commit.value?.commit ?? { keys: typedKeys.value.slice(0, MAX_KEYS), omitted: 0 };
+  const record = commit.value && recordOf(commit.value, index.value);
   return (
     <figure class="commit">
       <div role="group" aria-label="The keys of the commit" tabIndex={0}>
-        <div class="row-of-key record">
-          <b>record</b>
-          {record ? <Replicas of={record} show={state} /> : <span class="note">none</span>}
-        </div>
+        {commit.value && (
+          <div class="row-of-key record">
+            <b>record</b>
+            {record ? <Replicas of={record} show={state} /> : <span class="note">none</span>}
+          </div>
+        )}
         {keys.map((key) => (
           <div class="row-of-key">
             <b>
@@ -37,12 +36,34 @@ export function Commit() {
         ))}
         {omitted > 0 && <p class="note">and {counted(omitted, "more key")}</p>}
       </div>
-      <figcaption>
-        {isOver
-          ? `The commit is over, so its record has been deleted.${leftover}`
-          : "An intent (dashed) waits beside the old value. It counts once a majority has the record as committed."}
-      </figcaption>
+      <figcaption>{commit.value ? captionOf(commit.value) : "Each key, on each of its replicas."}</figcaption>
     </figure>
+  );
+}
+
+function captionOf(commit: Operation) {
+  const record = recordOf(commit, index.value);
+  const isDeleted = record && heldBy(run.value, record, index.value).some(({ store }) => store && !store.value);
+  if (!isDeleted || progressOf(run.value, commit, index.value).intents)
+    return "An intent (dashed) waits beside the old value. It counts once a majority has the record as committed.";
+
+  // A replica that is down keeps its intents, although the others have resolved theirs.
+  const hasIntent = commit.commit!.keys.some((key) =>
+    heldBy(run.value, key, index.value).some((it) => it.store?.intent),
+  );
+  const leftover = hasIntent ? " The intents that some replicas still have are outdated." : "";
+  const aborter = aborterOf(run.value, commit, index.value);
+  return (
+    <>
+      {aborter ? (
+        <b>
+          {aborter.node} found an intent on {aborter.key}, and aborted the transaction.
+        </b>
+      ) : (
+        "The commit is over, so its record has been deleted."
+      )}
+      {leftover}
+    </>
   );
 }
 

@@ -6,6 +6,7 @@ import { number, shorten } from "../model/text";
 import { useSize } from "../panels/parts";
 import { cluster, index, pace, position, run } from "../player";
 import { load } from "../scene";
+import { Queue } from "./Queue";
 
 const [LEFT, RIGHT, TOP, BOTTOM] = [46, 18, 12, 26];
 const LABEL_PITCH = 16;
@@ -30,18 +31,22 @@ export function Curve() {
   const { curve, duration, marks, start } = load.value;
   const span = duration || 1e6;
   const before = previous.value?.curve ?? [];
+  // Only a single node has one capacity. Whether the arrivals exceed it then explains more than the errors do.
+  const capacity = run.value.all("queues").findLast((event) => event.index <= index.value)?.capacity;
+  const second = capacity ? "arrived" : "failed";
   // The axes fit the whole run, so that they stand still while it plays.
-  const rates = ticks(Math.max(5, ...curve.flatMap(({ ok, failed }) => [ok, failed]), ...before.map(({ ok }) => ok)));
+  const all = [...curve.flatMap((point) => [point.ok, point[second]]), ...before.map(({ ok }) => ok)];
+  const rates = ticks(Math.max(5, 1.05 * (capacity ?? 0), ...all));
   const x = (us: number) => LEFT + (us / span) * (width - LEFT - RIGHT);
   // The labels of the marks stand above the curves.
   const top = TOP + LABEL_PITCH * Math.min(marks.length, MAX_LABELS);
   const y = (rate: number) => height - BOTTOM - (rate / rates.at(-1)!) * (height - BOTTOM - top);
-  const path = (points: Rates[], field: "ok" | "failed") =>
+  const path = (points: Rates[], field: "ok" | "failed" | "arrived") =>
     points.map((point, i) => `${i ? "" : `M${x(0)} ${y(point[field])}`}L${x(point.us)} ${y(point[field])}`).join("");
   const elapsed = pace.value.timeAt(position.value) - start.virtual_us;
   const past = curve.filter(({ us }) => Math.floor(us) <= elapsed);
   const last = past.at(-1);
-  const hasFailed = past.some(({ failed }) => failed > 0);
+  const hasFailed = !capacity && past.some(({ failed }) => failed > 0);
   const shownMarks = marks.filter((mark) => mark.index <= index.value && mark.virtual_us <= start.virtual_us + elapsed);
 
   return (
@@ -53,6 +58,7 @@ export function Curve() {
           successes per second
         </span>
         {hasFailed && <span class="failures">errors</span>}
+        {capacity && <span class="arrivals">arrivals, with retries</span>}
         {before.length > 0 && <span class="previous">previous run</span>}
       </figcaption>
       <div ref={box}>
@@ -81,6 +87,15 @@ export function Curve() {
             )}
           />
           {hasFailed && <path class="failures" d={path(past, "failed")} />}
+          {capacity && (
+            <g class="capacity">
+              <path d={`M${LEFT} ${y(capacity)}H${x(span)}`} />
+              <text x={LEFT + 4} y={y(capacity) - 5}>
+                capacity
+              </text>
+            </g>
+          )}
+          {capacity && <path class="arrivals" d={path(past, "arrived")} />}
           <path class="goodput" d={path(past, "ok")} />
           {last && <circle cx={x(last.us)} cy={y(last.ok)} r={4.5} />}
           {shownMarks.map((mark, i) => {
@@ -100,6 +115,7 @@ export function Curve() {
           })}
         </svg>
       </div>
+      {capacity && <Queue />}
     </figure>
   );
 }

@@ -1,7 +1,7 @@
 // The nodes in the circle. They are buttons, so that a keyboard reaches them.
 import { computed } from "@preact/signals";
 import { atMost, isDown, type Node, opinionOf } from "../model/cluster";
-import { TONES } from "../model/run";
+import { type Entry, TONES } from "../model/run";
 import { copies, counted, number, shorten, shortTimestamp } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
 import { cluster, commands, currentStep, index, isRewound, lastPulse, mayShow, mentions, run } from "../player";
@@ -100,10 +100,19 @@ function hintsOf(node: Node) {
 
 const showsTerms = computed(() => !!currentStep.value && scene.value === "cluster" && showsLeader.value);
 
-function termOf({ beliefs, leader }: Node) {
+function termOf({ name, beliefs, leader }: Node) {
   if (!beliefs) return undefined;
-  const role = leader ? "leads" : beliefs.leader ? `follows ${beliefs.leader}` : "has no leader";
-  return { role, number: beliefs.term };
+  const { nodes } = cluster.value;
+  const votes = nodes.filter((it) => it.beliefs?.term === beliefs.term && it.beliefs.vote === name).length;
+  // The founder of a cluster leads without an election.
+  const isElected = votes > nodes.length / 2;
+  const role = leader ? (isElected ? `${votes} of ${nodes.length} votes` : "leads") : roleOfFollower(beliefs);
+  return { role, number: beliefs.term, votes: leader && isElected ? `${votes} votes` : undefined };
+}
+
+function roleOfFollower({ leader, vote }: Entry<"beliefs">) {
+  if (vote && vote === leader) return `voted for ${vote}`;
+  return leader ? `follows ${leader}` : "has no leader";
 }
 
 /** A card has its name and its figures. It keeps the room for its other lines while the scene may need them. */
@@ -114,9 +123,22 @@ export const linesOfCards = computed(() => {
 
 const zones = stable(() => [...new Set(cluster.value.nodes.map(({ zone }) => zone))].sort());
 
+/** A tile has room for one fact, if a lesson is about it. */
+export const hasTileNotes = computed(
+  () => !!currentStep.value && (mentions("timestamp") || showsTerms.value || zones.value.length > 1),
+);
+
+function noteOf(node: Node, timestamp?: string) {
+  if (!hasTileNotes.value || isDown(node)) return undefined;
+  if (mentions("timestamp")) return timestamp;
+  if (showsTerms.value) return termOf(node)?.votes ?? (node.beliefs && `term ${node.beliefs.term}`);
+  return copiesOf(node) === undefined ? undefined : copies(copiesOf(node)!);
+}
+
 function appearance(node: Node) {
   const { name, zone, state, faults } = node;
   const rank = (showsKey.value ? focus.value?.replicas.findIndex(([replica]) => replica === name) : undefined) ?? -1;
+  const held = holding(name);
   return {
     name,
     zone: zone && `zone ${zone}`,
@@ -126,7 +148,7 @@ function appearance(node: Node) {
     leader: node.leader && showsLeader.value,
     rank: RANKS[rank] as string | undefined,
     skipped: showsKey.value && scene.value === "ring" && focus.value?.skipped.includes(name),
-    quorums: Object.entries(quorums.value ?? {}).flatMap(([letter, names]) => (names.includes(name) ? letter : [])),
+    quorums: Object.entries(quorums.value ?? {}).flatMap(([kind, names]) => (names.includes(name) ? kind : [])),
     // With one replica, a lesson has nothing to coordinate.
     coordinator: operation.value?.start.node === name && !(currentStep.value && cluster.value.ring?.replicas === 1),
     condition: [...new Set([state, ...faults])].filter((word) => word !== "up").join(", "),
@@ -136,7 +158,8 @@ function appearance(node: Node) {
     meter: isDown(node) ? undefined : meterOf(node),
     term: showsTerms.value && !operation.value && !isDown(node) ? termOf(node) : undefined,
     opinion: silent.value && silent.value.name !== name && !isDown(node) && opinionOf(node.beliefs, silent.value.name),
-    ...holding(name),
+    note: noteOf(node, held.timestamp),
+    ...held,
   };
 }
 
@@ -196,7 +219,7 @@ const Meter = ({ meter, hue }: Appearance) =>
 const Tags = ({ quorums, hints }: Appearance) => (
   <span class="tags below">
     {quorums.map((quorum) => (
-      <span class={`chip ${quorum === "W" ? "solid" : "hollow"}`}>{quorum}</span>
+      <span class={`chip quorum-of ${quorum}`}>{quorum}</span>
     ))}
     {hints && (
       <span class="chip hints">
@@ -207,8 +230,13 @@ const Tags = ({ quorums, hints }: Appearance) => (
   </span>
 );
 
+const Zone = ({ zone, zoneTone }: Appearance) => (zone ? <span class={`zone chip ${zoneTone}`}>{zone}</span> : null);
+
 const Tile = (node: Appearance) => (
   <>
+    <span class="tags above">
+      <Zone {...node} />
+    </span>
     <span class="line">
       <Badge name={node.name} hue={node.hue} />
       {node.leader && "★"}
@@ -221,18 +249,20 @@ const Tile = (node: Appearance) => (
         {!!node.meter?.queued && <b class="queued">{number(node.meter.queued)}</b>}
       </span>
     )}
+    {node.note && <span class="tile-note">{node.note}</span>}
     <Tags {...node} hints={undefined} />
   </>
 );
 
 /** A word that has no room in its line is left out, so the important ones come first. */
 function Card(node: Appearance) {
-  const { name, zone, zoneTone, hue, leader, rank, skipped, coordinator, condition, size, meter, term, opinion } = node;
+  const { name, hue, leader, rank, skipped, coordinator, condition, size, meter, term, opinion } = node;
   const { value, label, timestamp, overwritten } = node;
   const role = coordinator ? "coordinator" : rank === RANKS[0] && "primary";
   return (
     <>
       <span class="tags above">
+        <Zone {...node} />
         {role && <span class="role">{role}</span>}
         {leader && <span class="role">{role ? "★" : "★ leader"}</span>}
       </span>
@@ -256,7 +286,6 @@ function Card(node: Appearance) {
       )}
       <span class="line small">
         {condition && <b class="condition">{condition}</b>}
-        {zone && <span class={`zone chip ${zoneTone}`}>{zone}</span>}
         {term && <b>term {term.number}</b>}
         {timestamp && <b class="timestamp">timestamp {timestamp}</b>}
         {size && !node.down && <span class="count">{size}</span>}

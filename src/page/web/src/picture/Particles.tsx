@@ -6,7 +6,6 @@ import { kindOf, type MessageKind, MESSAGE_KINDS } from "../model/describe";
 import type { Entry } from "../model/run";
 import { heading as title, index, mayShow, pace, playing, pulse, run } from "../player";
 import type { Pulse } from "../recording";
-import { quorums } from "../scene";
 import { reducedMotion } from "../view";
 import { along, heading, keepRight, type Layout, rem, type Wire } from "./layout";
 import { isLost, messages, reachOf } from "./Wires";
@@ -127,11 +126,6 @@ export function Legend() {
   );
   return (
     <ul class="glyphs" aria-label="Legend">
-      {quorums.value && (
-        <li>
-          <b>W</b> acknowledges the write, and <b>R</b> answers the read.
-        </li>
-      )}
       {kinds.map((kind) => (
         <li key={kind}>
           <i class={`glyph ${kind}-glyph`} /> {kind === "lost" ? "lost or failed" : kind}

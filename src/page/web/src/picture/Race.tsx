@@ -7,7 +7,7 @@ import { responseTo } from "./Clients";
 const MAX_ROWS = 7;
 
 export function Race() {
-  const coordinators = currentStep.value?.scene?.clients ?? [];
+  const [[first], [second, secondNode]] = currentStep.value?.scene?.clients ?? [["client 1"], ["client 2"]];
   const soFar = steps.value.slice(0, stepNumber.value + 1);
   const race = soFar.slice(soFar.findLastIndex(({ scene }) => scene?.name !== "race") + 1);
   const rows = shownCommands(race.flatMap(({ events }) => events)).flatMap((command) => {
@@ -17,11 +17,11 @@ export function Race() {
   return (
     <figure class="race">
       <figcaption>
-        <b>client 1</b> <span>time ↓</span> <b>client 2</b>
+        <b>{first}</b> <span>time ↓</span> <b>{second}</b>
       </figcaption>
       <ol>
         {rows.slice(-MAX_ROWS).map(({ text, request }) => (
-          <li key={request.start.op} class={request.start.node === coordinators[1] ? "second" : "first"}>
+          <li key={request.start.op} class={request.start.node === secondNode ? "second" : "first"}>
             <code>{words(text)}</code>
             <b class={request.end?.outcome}>{responseTo(request) ?? "…"}</b>
           </li>

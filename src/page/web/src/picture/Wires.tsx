@@ -4,7 +4,7 @@ import { kindOf, messageName } from "../model/describe";
 import { clamp } from "../model/numbers";
 import { TRAVEL } from "../model/pace";
 import type { Entry, Message } from "../model/run";
-import { atEnd, cluster, commands, index, pace, playing, position, run } from "../player";
+import { atEnd, cluster, commands, index, mayShow, pace, playing, position, run } from "../player";
 import { focus, operation } from "../scene";
 import { draft, panel, reducedMotion } from "../view";
 import { settle } from "./labels";
@@ -17,6 +17,8 @@ const hasEnded = ({ arrivals }: Message) => arrivals.length > 0 && arrivals[0].i
 const isFeatured = ({ send }: Message) => pace.value.featured.has(send);
 const isReply = ({ send }: Message) => kindOf(send.what) === "reply" || send.what === "vote";
 const isQuestion = ({ send }: Message) => kindOf(send.what) === "request" || send.what === "ask for vote";
+/** A lesson leaves out the writes of a read until it has spoken of repairs. */
+export const isExplained = ({ send }: Message) => !send.what.startsWith("write back") || mayShow("repair");
 const isDrawable = ({ send: { from, to } }: Message, { nodes }: Layout) =>
   from !== to && nodes.has(from) && nodes.has(to);
 
@@ -37,7 +39,8 @@ function lingers(message: Message): boolean {
 export const messages = computed(() => {
   const isShown = (message: Message) => (hasEnded(message) ? lingers(message) : isFeatured(message) || !playing.value);
   const all = draft.value ? [] : [...run.value.messages.values()];
-  return all.filter((message) => message.send.index <= index.value && isShown(message)).slice(-MAX_MESSAGES);
+  const sent = all.filter((message) => message.send.index <= index.value && isExplained(message));
+  return sent.filter(isShown).slice(-MAX_MESSAGES);
 });
 
 /** Returns the part of its wire that a message travels. A partition stops it at the cut. */

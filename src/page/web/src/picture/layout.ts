@@ -35,15 +35,18 @@ export interface Content {
   partitions: Partitions;
   /** The lines of text on a card. */
   lines: number;
+  /** True if a tile has a line of small text below its value. */
+  hasTileNotes: boolean;
   hasClients: boolean;
 }
 
 const CLIENT = { width: 124, height: 56 };
 const CLIENT_WIRE = 60;
 const TILE = { width: 54, height: 46 };
+const NOTED_TILE = { width: 76, height: 70 };
 const card = (lines: number) => ({ width: 150, height: 16 + 21 * lines });
 /** The sizes of a node, largest first. A large one must leave a wide `gap` to its neighbours, for their messages. */
-const SIZES: { shape: Shape; scale: number; gap: number }[] = [
+const SIZES: { shape: "card" | "tile"; scale: number; gap: number }[] = [
   { shape: "card", scale: 1.2, gap: 130 },
   { shape: "card", scale: 1, gap: 56 },
   { shape: "card", scale: 0.9, gap: 32 },
@@ -122,7 +125,7 @@ export class Layout {
   private circle: Circle = { centre: { x: 0, y: 0 }, radius: { x: 0, y: 0 } };
 
   constructor(
-    { names, inFocus, partitions, lines, hasClients }: Content,
+    { names, inFocus, partitions, lines, hasTileNotes, hasClients }: Content,
     readonly width: number,
     readonly height: number,
   ) {
@@ -130,7 +133,7 @@ export class Layout {
     const groups = new Map(names.map((name) => [name, sidesOf(name, partitions)]));
     const seats = seated(names, (name) => groups.get(name)!.join());
 
-    const turns = this.placeNodes(seats, inFocus, lines);
+    const turns = this.placeNodes(seats, inFocus, { card: card(lines), tile: hasTileNotes ? NOTED_TILE : TILE });
     this.corners = this.placeClients();
 
     const gaps = seats.flatMap((name, i) => {
@@ -175,11 +178,11 @@ export class Layout {
   }
 
   /** Gives the nodes the largest shape for which there is room. Returns their angles. */
-  private placeNodes(seats: string[], inFocus: string[], lines: number): number[] {
+  private placeNodes(seats: string[], inFocus: string[], sizes: { card: Size; tile: Size }): number[] {
     // Two nodes face each other from left and right. Of more, the first is at the top.
     const even = seats.map((_, i) => i / seats.length - (seats.length === 2 ? 0.25 : 0));
     for (const { shape, scale, gap } of SIZES) {
-      const { width, height } = shape === "card" ? card(lines) : TILE;
+      const { width, height } = sizes[shape];
       const size = { width: width * scale, height: height * scale };
       this.fitCircle(even, size);
       const places = even.map((turn) => ({ ...pointOn(this.circle, turn), ...size, shape, scale }));
