@@ -31,6 +31,8 @@ struct SteadyLoad {
     rng: Rng,
     /// The time between two requests.
     gap: Duration,
+    /// The time that the latency of the load adds to a request and its reply.
+    round_trip: Duration,
     /// The number of puts among four requests.
     puts: u64,
     /// True if transactions write the hot keys, and false if increments do.
@@ -74,7 +76,9 @@ impl SeedRun<'_> {
         // A get of a missing key needs no disk read, so it is hedged less often. The usual cost
         // must be that of a key with a value, as in the later windows.
         self.write_hot_key(load, 1);
-        self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
+        // The timeout is for a healed network, and the load may have slowed it down.
+        let timeout = TIMEOUT + load.round_trip * REPAIR_ROUND_TRIPS;
+        self.await_end_of(timeout, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
         let usual = self.await_window(load, None)?;
         self.disturb(load)?;
         self.await_window(load, Some(&usual))?;
@@ -99,6 +103,7 @@ impl SeedRun<'_> {
         let mut load = SteadyLoad {
             rng,
             gap: Duration::ZERO,
+            round_trip: Duration::ZERO,
             puts: 0,
             has_transactions,
             is_near_capacity,
@@ -133,8 +138,8 @@ impl SeedRun<'_> {
             // If the replies arrive just as the hedge is due, the order of the events decides
             // whether a get asks every replica once more. That order can stay either way.
             let config = self.cluster.config();
-            let round_trip = Duration::from_millis(2 * ms);
-            let reply_times = round_trip..=round_trip + config.miss_cost;
+            load.round_trip = Duration::from_millis(2 * ms);
+            let reply_times = load.round_trip..=load.round_trip + config.miss_cost;
             if config.hedge.is_some_and(|hedge| reply_times.contains(&hedge)) {
                 load.tied_hedges = WINDOW * u64::from(config.replicas);
             }
@@ -407,3 +412,6 @@ const MAX_FAULT_REQUESTS: u64 = 300;
 const PUT_KEYS: u64 = 16;
 /// The name of the counter, or of the registers.
 const HOT_KEY: &str = "hotlast";
+/// A periodic repair may be running when a load begins. With the smallest pages, it takes a round
+/// trip for each version that it compares.
+const REPAIR_ROUND_TRIPS: u64 = 200;
