@@ -134,6 +134,7 @@ bugs! {
     L105 "AV-1" "a replica refuses hints in the name of a floor that it does not have"
     L106 "KV-3" "a forced removal does without a survivor that has the last copy of a quorum write"
     L107 "KV-2" "a restored node drops the versions above the floors that it has just confirmed"
+    L108 "REP-3" "a read repairs no replica once a quorum has the newest version"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.
