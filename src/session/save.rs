@@ -216,7 +216,8 @@ impl SaveTarget {
                 let mut notes = Vec::new();
                 if recordings.iter().any(has_answers) {
                     notes.push(
-                        "the page has the answers; `kvsim guide lessons` shows how to make a handout"
+                        "the page has the answers; `kvsim guide lessons` shows how to make a \
+                         handout"
                             .to_owned(),
                     );
                 }

@@ -24,8 +24,8 @@ pub struct Exercise {
 pub struct AllowedCommand {
     /// The name of the command.
     pub name: &'static str,
-    /// The required arguments. An uppercase word matches any word but a flag, and an empty list allows any
-    /// arguments.
+    /// The required arguments. An uppercase word matches any word but a flag, and an empty list
+    /// allows any arguments.
     arguments: Vec<String>,
 }
 

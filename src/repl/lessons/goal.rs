@@ -8,10 +8,9 @@ mod subject;
 
 use std::cmp::Ordering;
 
-use kvsim_sim::cluster::Cluster;
-
 pub(crate) use self::baseline::Baseline;
 use self::subject::{Subject, Value};
+use crate::session::simulation::Simulation;
 
 /// A condition that compares a cluster property with a number or a word.
 #[derive(Clone, Debug)]
@@ -72,8 +71,8 @@ impl ExerciseGoal {
     }
 
     /// Checks the goal against the cluster.
-    pub(crate) fn status(&self, cluster: &Cluster, baseline: &Baseline) -> GoalStatus {
-        let (is_met, detail) = match self.subject.read(cluster, baseline) {
+    pub(crate) fn status(&self, simulation: &Simulation, baseline: &Baseline) -> GoalStatus {
+        let (is_met, detail) = match self.subject.read(simulation, baseline) {
             Ok(value) if self.is_met_by(&value) => (true, None),
             // For a count of 0 or a yes-or-no goal, the unticked checkbox says enough.
             Ok(value) if self.subject.is_yes_or_no() || value.text == "0" => (false, None),

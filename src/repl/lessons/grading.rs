@@ -68,7 +68,7 @@ pub fn grade(
                 questions.push(judge_choice(question, choice));
             }
             _ => {
-                let solved = lesson.homework.solution(place).is_some();
+                let solved = lesson.homework.has_solved(place);
                 exercises.push(ExerciseResult {
                     task: step.task_text().to_owned(),
                     solved,

@@ -26,8 +26,20 @@ pub(super) type Place = (usize, usize);
 #[derive(Clone, Default)]
 pub(super) struct Homework {
     choices: BTreeMap<Place, usize>,
-    attempts: BTreeMap<Place, Attempt>,
+    /// By the first chapter of each cluster.
+    runs: BTreeMap<usize, Runs>,
 }
+
+/// The attempts at the exercises that share a cluster. Each builds on those before it, so the file
+/// must not mix the attempts of two runs.
+#[derive(Clone, Default)]
+struct Runs {
+    current: Run,
+    /// The best earlier run, which makes it safe to try once more.
+    earlier: Run,
+}
+
+type Run = BTreeMap<Place, Attempt>;
 
 #[derive(Clone)]
 struct Attempt {
@@ -54,18 +66,43 @@ impl Homework {
         self.choices.insert(place, choice);
     }
 
-    /// Keeps the moves of an attempt. One that has failed never replaces a solution, so that it is
-    /// safe to try an exercise once more.
-    pub fn attempt(&mut self, place: Place, moves: Vec<String>, has_solved: bool) {
-        if has_solved || (self.solution(place).is_none() && !moves.is_empty()) {
-            self.attempts.insert(place, Attempt { moves, has_solved });
+    /// Begins a new run at `place`, on the cluster that the chapter `first` opens.
+    pub fn start_over(&mut self, first: usize, place: Place) {
+        let runs = self.runs.entry(first).or_default();
+        runs.earlier = runs.best().clone();
+        runs.current.retain(|attempted, _| *attempted < place);
+    }
+
+    /// Keeps the moves of an attempt on the cluster that the chapter `first` opens.
+    pub fn attempt(&mut self, first: usize, place: Place, moves: Vec<String>, has_solved: bool) {
+        let is_repeated =
+            self.runs.get(&first).is_some_and(|runs| runs.current.contains_key(&place));
+        if is_repeated {
+            self.start_over(first, place);
+        }
+        if has_solved || !moves.is_empty() {
+            let run = &mut self.runs.entry(first).or_default().current;
+            run.insert(place, Attempt { moves, has_solved });
         }
     }
 
-    /// Returns the moves with which the student has solved an exercise.
+    /// Returns the moves with which the student has solved an exercise in the current run.
     pub fn solution(&self, place: Place) -> Option<&[String]> {
-        let attempt = self.attempts.get(&place)?;
+        let attempt = self.runs_at(place)?.current.get(&place)?;
         if attempt.has_solved { Some(&attempt.moves) } else { None }
+    }
+
+    /// Returns true if the file solves an exercise.
+    pub fn has_solved(&self, place: Place) -> bool {
+        self.saved_attempt(place).is_some_and(|attempt| attempt.has_solved)
+    }
+
+    fn saved_attempt(&self, place: Place) -> Option<&Attempt> {
+        self.runs_at(place)?.best().get(&place)
+    }
+
+    fn runs_at(&self, (chapter, _): Place) -> Option<&Runs> {
+        self.runs.range(..=chapter).next_back().map(|(_, runs)| runs)
     }
 
     /// Writes the file. A task without an answer has its marker too.
@@ -78,17 +115,27 @@ impl Homework {
             {
                 section += &format!("{}  # {}\n", letter(choice), question.choices[choice]);
             }
-            for line in self.attempts.get(&place).iter().flat_map(|attempt| &attempt.moves) {
+            for line in self.saved_attempt(place).iter().flat_map(|attempt| &attempt.moves) {
                 section += &format!("{line}\n");
             }
             sections.push(section);
         }
 
-        let moves = self.attempts.values().flat_map(|attempt| &attempt.moves);
-        let caveats = moves
+        let attempts = self.runs.values().flat_map(|runs| runs.best().values());
+        let caveats = attempts
+            .flat_map(|attempt| &attempt.moves)
             .filter(|line| opens_file(line))
             .map(|line| format!("`{line}` opens a file, so grading will refuse it"));
         SavedScript { text: sections.join("\n"), caveats: caveats.collect() }
+    }
+}
+
+impl Runs {
+    /// Returns the run that has solved more exercises, or else tried more, or else the current one.
+    fn best(&self) -> &Run {
+        let score =
+            |run: &Run| (run.values().filter(|attempt| attempt.has_solved).count(), run.len());
+        if score(&self.earlier) > score(&self.current) { &self.earlier } else { &self.current }
     }
 }
 
@@ -116,14 +163,16 @@ pub(super) fn tasks(chapters: &[Chapter]) -> Vec<Task<'_>> {
 }
 
 impl Marker {
-    /// Returns the marker that a line is. Letter case and spaces do not matter.
+    /// Returns the marker that a line is. Letter case, spaces and punctuation do not matter.
     pub fn parse(line: &[u8]) -> Option<Marker> {
-        let comment = line.trim_ascii_start().strip_prefix(b"#")?;
-        let name = comment.split(|byte| *byte == b':').next()?;
-        let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
-        match name.split_whitespace().collect::<Vec<_>>()[..] {
-            ["answer", "to", "question", number] => number.parse().ok().map(Marker::Question),
-            ["answer", "to", "exercise", number] => number.parse().ok().map(Marker::Exercise),
+        let comment = line.trim_ascii_start().strip_prefix(b"#")?.to_ascii_lowercase();
+        let parts = comment.split(|byte| !byte.is_ascii_alphanumeric());
+        let words: Vec<&[u8]> = parts.filter(|word| !word.is_empty()).take(4).collect();
+        let [b"answer", b"to", kind, number] = words[..] else { return None };
+        let number = str::from_utf8(number).ok()?.parse().ok()?;
+        match kind {
+            b"question" => Some(Marker::Question(number)),
+            b"exercise" => Some(Marker::Exercise(number)),
             _ => None,
         }
     }

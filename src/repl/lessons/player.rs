@@ -111,7 +111,7 @@ impl Course {
     pub fn open(
         self,
         chapter: usize,
-        homework: Homework,
+        mut homework: Homework,
         console: &mut Console,
     ) -> Result<Lesson, CommandError> {
         let chapters = Rc::clone(&self.chapters);
@@ -122,7 +122,8 @@ impl Course {
         simulation.title.clone_from(&chapters[first].title);
         console.last_key = None;
 
-        let baseline = Baseline::capture(simulation.cluster());
+        homework.start_over(first, (chapter, 0));
+        let baseline = Baseline::capture(&simulation);
         let mut lesson = Lesson {
             simulation,
             ending: None,
@@ -272,7 +273,7 @@ impl Lesson {
     /// Returns the checklist of the current exercise, or an empty list if there is no exercise.
     pub fn goals(&self) -> Vec<GoalStatus> {
         let Some(exercise) = self.exercise() else { return Vec::new() };
-        let status = |goal: &ExerciseGoal| goal.status(self.simulation.cluster(), &self.baseline);
+        let status = |goal: &ExerciseGoal| goal.status(&self.simulation, &self.baseline);
         exercise.goals.iter().map(status).collect()
     }
 
@@ -300,14 +301,18 @@ impl Lesson {
 
     /// Ends the exercise if its goals are met. Without a page, the lesson then continues.
     fn check_exercise(&mut self, console: &mut Console) -> Result<(), CommandError> {
-        if self.open_exercise().is_none() || !self.unmet_goals().is_empty() {
+        if self.open_exercise().is_none() {
+            return Ok(());
+        }
+        self.baseline.follow_shape(&self.simulation)?;
+        if !self.unmet_goals().is_empty() {
             return Ok(());
         }
         let own_moves = self.own_moves();
         let is_own = own_moves.is_some();
         if let Some(moves) = own_moves {
             let has_solved = true;
-            self.homework.attempt(self.place(), moves, has_solved);
+            self.homework.attempt(self.first_on_cluster(), self.place(), moves, has_solved);
         }
         self.show_goals(console)?;
         self.record_solved(is_own);
@@ -324,7 +329,7 @@ impl Lesson {
         let mut homework = self.homework.clone();
         if let Some(moves) = self.unsuccessful_moves() {
             let has_solved = false;
-            homework.attempt(self.place(), moves, has_solved);
+            homework.attempt(self.first_on_cluster(), self.place(), moves, has_solved);
         }
         homework.write(&self.course.chapters)
     }
@@ -339,7 +344,7 @@ impl Lesson {
     pub fn solved_number(&self) -> Option<usize> {
         let number = self.number()?;
         let is_solved = tasks(&self.course.chapters).iter().all(|task| {
-            !matches!(task.step, Step::Exercise(_)) || self.homework.solution(task.place).is_some()
+            !matches!(task.step, Step::Exercise(_)) || self.homework.has_solved(task.place)
         });
         if is_solved { Some(number) } else { None }
     }
@@ -371,6 +376,10 @@ impl Lesson {
     /// Returns the indices of the current chapter and step.
     pub fn place(&self) -> (usize, usize) {
         (self.chapter, self.step)
+    }
+
+    fn first_on_cluster(&self) -> usize {
+        chapters::first_on_cluster(&self.course.chapters, self.chapter)
     }
 
     /// Counts the paragraphs, questions and exercises that the chapter has not shown yet.
@@ -458,10 +467,11 @@ impl Lesson {
     fn undo_moves(&mut self) -> Result<(), CommandError> {
         if let Some(moves) = self.unsuccessful_moves() {
             let has_solved = false;
-            self.homework.attempt(self.place(), moves, has_solved);
+            self.homework.attempt(self.first_on_cluster(), self.place(), moves, has_solved);
         }
+        self.homework.start_over(self.first_on_cluster(), self.place());
         self.simulation.return_to_checkpoint()?;
-        Ok(())
+        self.baseline.follow_shape(&self.simulation)
     }
 
     /// Passes an unsolved exercise. The later steps describe the solved cluster, so the lesson
@@ -535,7 +545,7 @@ impl Lesson {
         while let Some(step) = self.step().cloned() {
             // A goal that counts something counts only from the start of its exercise.
             if let Step::Exercise(_) = step {
-                self.baseline = Baseline::capture(self.simulation.cluster());
+                self.baseline = Baseline::capture(&self.simulation);
             }
             self.show(&step, console)?;
 
@@ -546,7 +556,12 @@ impl Lesson {
                 }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
                     let has_solved = true;
-                    self.homework.attempt(self.place(), Vec::new(), has_solved);
+                    self.homework.attempt(
+                        self.first_on_cluster(),
+                        self.place(),
+                        Vec::new(),
+                        has_solved,
+                    );
                     let is_own = true;
                     self.record_solved(is_own);
                     print("=> Solved, because the goals were already met.", console)?;
@@ -574,6 +589,7 @@ impl Lesson {
             print(&format!("kvsim> {line}"), console)?;
             self.run_scripted_line(line, chapters::hides_answers(line), console)?;
         }
+        self.baseline.follow_shape(&self.simulation)?;
         let missing = self.unmet_goals().join(", ");
         if !missing.is_empty() {
             self.say(&format!("{MISSES_GOAL}: {missing}"), console)?;

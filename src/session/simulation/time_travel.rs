@@ -25,16 +25,16 @@ use std::iter;
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use super::Simulation;
 use super::journal::{
     Action, Branch, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
 };
-use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
+use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, replay};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
-use crate::command::{CommandError, CommandResult, Response, UsageError};
+use crate::command::{CommandError, CommandResult, Effect, Response, UsageError};
 use crate::session::progress::{NoProgress, Progress};
 
 /// A point in the past: the id of the entry that ends there.
@@ -257,6 +257,34 @@ impl Simulation {
     /// had an effect, those commands stay in the past, and this returns false.
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
         self.return_to_first(self.journal.checkpoint())
+    }
+
+    /// Returns a copy of the cluster as it was at the checkpoint, in the present shape. The session
+    /// must have no data directory.
+    pub fn cluster_at_checkpoint(&self) -> Result<Cluster, CommandError> {
+        let mut past = self.replayable_past().map_err(cannot_go_back)?;
+        let config = self.config_for(&past);
+        past.truncate(self.journal.checkpoint());
+        let options = self.cluster().world_view().test_options;
+        let (memory, is_recording, interrupt) = (Backing::Memory, false, &self.interrupt);
+        replay(config, options, memory, is_recording, &mut past, interrupt, &mut NoProgress)
+            .map(|player| player.cluster)
+            .map_err(cannot_go_back)
+    }
+
+    /// Identifies the configuration with which the cluster has started.
+    pub fn shape_hash(&self) -> u64 {
+        self.player.start_hash
+    }
+
+    /// Returns the end of the last change that did more than wait. A change of shape does not
+    /// count, because it applies from the start.
+    pub fn time_of_last_change(&self) -> Time {
+        let last = self.journal.past().rfind(|entry| {
+            entry.outcome.impact == Impact::Change
+                && matches!(entry.action, Action::Execute(_, Effect::Writes))
+        });
+        last.map(|entry| entry.outcome.ended).unwrap_or_default()
     }
 
     /// Returns the end of the last entry, if there is one.

@@ -93,7 +93,8 @@ fn course_ends_with_what_is_left() {
     let lines: Vec<String> = earlier.map(|number: u8| number.to_string()).collect();
     fs::write(home.path().join("kvsim/solved-lessons"), lines.join("\n")).unwrap();
 
-    let output = at_prompt(home.path(), "lesson 20; b; config shed 500ms; advance 3s; next\n");
+    let output =
+        at_prompt(home.path(), "lesson 20; b; config shed 500ms; advance 3s; advance 3s; next\n");
     let (_, ending) = output.split_once("The end of the course").unwrap();
     for part in ["solved 18 of 20", "Unsolved: 3, 7. Continue with `lesson 3`.", "Next, try"] {
         assert!(ending.contains(part), "{ending}");

@@ -163,6 +163,18 @@ fn saved_work_gets_the_result_that_the_student_saw() {
 }
 
 #[test]
+fn two_runs_of_a_chapter_are_not_mixed() {
+    let class = Class::new(
+        "# exercise: Kill one.\n# goal: nodes_down = 1\n# solution: kill node2\n\
+         # exercise: Restart it.\n# goal: nodes_down = 0\n",
+    );
+    let file = class.take("kill node1; restart node1; again; next; restart node2");
+    assert_eq!(class.results(&file), ["Solved", "Solved"]);
+    let file = class.take("kill node1; next; again; next; restart node2");
+    assert_eq!(class.results(&file), ["Not solved", "Solved"]);
+}
+
+#[test]
 fn continued_chapter_starts_over_from_the_students_solution() {
     let class = Class::new(
         "# exercise: Kill one.\n# goal: nodes_down = 1\n\
@@ -183,6 +195,7 @@ fn file_is_graded_as_people_save_it() {
     for variant in [
         format!("\u{feff}{}", file.replace('\n', "\r\n")).into_bytes(),
         format!("# Ann\n\n{}", file.replace("# answer to", "  #Answer  To")).into_bytes(),
+        file.replace("exercise 2:", "exercise #2.").into_bytes(),
         file.replace("b  # That", "that").trim_end().into(),
         utf16,
     ] {

@@ -50,7 +50,10 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
         "clients 60 --mix 0/100 --for 2s --keys 50; advance 3s",
         "clients 60 --mix 0/100 --for 2s --keys 2; advance 3s",
     ),
-    ("kill node1; advance 2s; restart node1; advance 5s", "config shed 30s; advance 20s"),
+    (
+        "kill node1; advance 2s; restart node1; advance 5s; advance 3s",
+        "config shed 30s; advance 20s",
+    ),
 ];
 
 /// Attempts that avoid the idea of a lesson, each with the number of that lesson.

@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvsim_core::types::Time;
 use kvsim_sim::cluster::Cluster;
 
+use crate::command::CommandError;
 use crate::command::measures::{MEASURES, Measure, Period, Reading};
+use crate::session::simulation::Simulation;
 
 #[derive(Debug)]
 pub(crate) struct Baseline {
     pub(super) time: Time,
+    shape: u64,
     /// The measures that are totals, by name.
     totals: BTreeMap<&'static str, Option<f64>>,
     /// Each key with the name of each of its replicas.
@@ -18,11 +21,26 @@ pub(crate) struct Baseline {
 
 impl Baseline {
     /// Captures the cluster's current state.
-    pub(crate) fn capture(cluster: &Cluster) -> Baseline {
+    pub(crate) fn capture(simulation: &Simulation) -> Baseline {
+        Baseline::of(simulation.cluster(), simulation.shape_hash())
+    }
+
+    /// Captures the checkpoint again if the shape has changed. `config replicas 1` replays the
+    /// past, so the exercise has then begun at another time, with other totals and other copies.
+    pub(crate) fn follow_shape(&mut self, simulation: &Simulation) -> Result<(), CommandError> {
+        let shape = simulation.shape_hash();
+        if shape != self.shape {
+            *self = Baseline::of(&simulation.cluster_at_checkpoint()?, shape);
+        }
+        Ok(())
+    }
+
+    fn of(cluster: &Cluster, shape: u64) -> Baseline {
         let totals = MEASURES.iter().filter(|measure| measure.period == Period::Session);
         let reading = Reading::of_last_advance(cluster);
         Baseline {
             time: cluster.now(),
+            shape,
             totals: totals.map(|measure| (measure.name, measure.value(&reading))).collect(),
             copies: copies(cluster),
         }

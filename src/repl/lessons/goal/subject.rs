@@ -7,11 +7,12 @@ use kvsim_sim::cluster::Cluster;
 use kvsim_sim::history::Action;
 
 use super::{Baseline, Comparison};
-use crate::command::measures::{self, Measure, Reading, Unit};
+use crate::command::measures::{self, Measure, Period, Reading, Unit};
 use crate::command::node_list::zone_named_by;
 use crate::command::numbers::grouped;
 use crate::command::settings::{self, Setting, SettingValue};
 use crate::command::{escape, units};
+use crate::session::simulation::Simulation;
 
 /// A property of the cluster. A node is given by its name.
 #[derive(Clone, Debug)]
@@ -156,9 +157,10 @@ impl Subject {
 
     /// Returns the present value. There may be none: for example the leader during an election, or
     /// a key on a node that is down.
-    pub fn read(&self, cluster: &Cluster, baseline: &Baseline) -> Result<Value, NoValue> {
+    pub fn read(&self, simulation: &Simulation, baseline: &Baseline) -> Result<Value, NoValue> {
+        let cluster = simulation.cluster();
         let value = match self {
-            Subject::Measure(measure) => return read_measure(measure, cluster, baseline),
+            Subject::Measure(measure) => return read_measure(measure, simulation, baseline),
             Subject::Leader => {
                 let leader = cluster.inspect().leader().leader;
                 return leader.map(Value::word).ok_or(Some("no leader now".to_owned()));
@@ -176,7 +178,7 @@ impl Subject {
                 Some(Value::from_setting(&setting.value(cluster.config())))
             }
             Subject::Moved => Some(Value::from_number(baseline.moved(cluster), Unit::Percent)),
-            Subject::DeclaredDead(name) => Some(Value::count(declared_dead(cluster, name))),
+            Subject::DeclaredDead(name) => declared_dead(cluster, name).map(Value::count),
             Subject::Reach(name) => reach(cluster, name).map(Value::count),
             Subject::Term(name) => term(cluster, name).map(Value::count),
             Subject::State(name) => state(cluster, name).map(Value::word),
@@ -238,10 +240,18 @@ impl Value {
 /// could try short intervals until one is lucky.
 fn read_measure(
     measure: &Measure,
-    cluster: &Cluster,
+    simulation: &Simulation,
     baseline: &Baseline,
 ) -> Result<Value, NoValue> {
+    let cluster = simulation.cluster();
     let value = baseline.since(measure, cluster).ok_or(None)?;
+    // A cache of one entry must not pass with the hit rate that a large one had.
+    if measure.period == Period::Clients
+        && let Some(measurement) = cluster.inspect().workload().last_advance()
+        && measurement.began < simulation.time_of_last_change()
+    {
+        return Err(Some("no `advance` since the last change".to_owned()));
+    }
     if let Some(sample) = &measure.sample {
         let count = sample.count(&Reading::of_last_advance(cluster));
         if count < sample.needed {
@@ -271,12 +281,15 @@ fn state(cluster: &Cluster, name: &str) -> Option<&'static str> {
 }
 
 /// Counts the running nodes whose own view has the node `name` as dead.
-fn declared_dead(cluster: &Cluster, name: &str) -> u64 {
+fn declared_dead(cluster: &Cluster, name: &str) -> Option<u64> {
     let world = cluster.world_view();
+    if !world.ring_names().contains(&name) {
+        return None;
+    }
     let views = world.hosts.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
     let believers =
         views.filter(|view| view.state == MemberState::Down && world.hosts.name(view.node) == name);
-    believers.count() as u64
+    Some(believers.count() as u64)
 }
 
 fn reach(cluster: &Cluster, name: &str) -> Option<u64> {

@@ -21,10 +21,11 @@ impl Trial {
         let options = SimulationOptions::new(ClusterConfig { nodes, ..settings::defaults() });
         let interrupt = CtrlC::default();
         let (simulation, _) = Simulation::open(&options, None, false, interrupt.clone()).unwrap();
-        let baseline = Baseline::capture(simulation.cluster());
+        let baseline = Baseline::capture(&simulation);
         let mut trial = Trial { simulation, interrupt, baseline };
         trial.run(setup);
-        trial.baseline = Baseline::capture(trial.simulation.cluster());
+        trial.simulation.set_checkpoint();
+        trial.baseline = Baseline::capture(&trial.simulation);
         trial
     }
 
@@ -33,10 +34,11 @@ impl Trial {
         for input in parse_line(line.as_bytes()) {
             session.run(input, &mut NoProgress).unwrap();
         }
+        self.baseline.follow_shape(&self.simulation).unwrap();
     }
 
     fn status(&self, goal: &str) -> GoalStatus {
-        ExerciseGoal::parse(goal).unwrap().status(self.simulation.cluster(), &self.baseline)
+        ExerciseGoal::parse(goal).unwrap().status(&self.simulation, &self.baseline)
     }
 
     fn meets(&self, goal: &str) -> bool {
@@ -51,6 +53,33 @@ fn clients_count_only_after_the_baseline() {
     trial.run("advance 1s");
     assert!(trial.meets("p50 < 1s"));
     assert!(ExerciseGoal::parse("p99 < 5").is_err());
+}
+
+#[test]
+fn clients_count_only_after_the_last_change() {
+    let mut trial = Trial::new(1, "clients");
+    trial.run("advance 1s; config cache-entries 1");
+    assert!(trial.status("p50 < 1s").text.ends_with("(no `advance` since the last change)"));
+    trial.run("advance 1s; get apple; config vnodes 4");
+    assert!(trial.meets("p50 < 1s"));
+}
+
+#[test]
+fn baseline_follows_a_change_of_shape() {
+    let mut trial = Trial::new(5, "fill 50");
+    for line in ["config vnodes 1", "back"] {
+        trial.run(line);
+        assert!(trial.meets("moved = 0"), "{line}");
+    }
+    trial.run("config vnodes 1; addnode node6; addnode node7");
+    assert!(trial.meets("moved > 0"));
+}
+
+#[test]
+fn unknown_node_has_no_believers_to_count() {
+    let trial = Trial::new(3, "");
+    assert!(trial.meets("declared node1 dead = 0"));
+    assert!(!trial.meets("declared nod1 dead = 0"));
 }
 
 #[test]
