@@ -345,7 +345,7 @@ enum CliCommand {
     /// Show a simulated cluster in the browser, with a prompt (in memory, unless you give
     /// `--data-dir`)
     Ui {
-        /// A script or a lesson to run first [default: ten keys and clients that read them, with
+        /// A script or a lesson to run first [default: slow clients on five keys, with
         /// `--nodes 4 --vnodes 4`, or none with `--data-dir`]
         script: Option<PathBuf>,
         /// The port on 127.0.0.1 [default: any free port]

@@ -196,9 +196,17 @@ pub struct Controls {
     pub solved: Vec<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<RingSettings>,
-    /// True if the cluster on the page is in a data directory, which sliders and scenarios must not
+    /// The data directory of the cluster on the page, which sliders and scenarios must not
     /// overwrite.
-    pub keeps_data: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<String>,
+    /// A key without a value, for the next scenario.
+    pub free_key: String,
+    /// True if `fill 1000` would overwrite no key.
+    pub can_fill: bool,
+    /// The question that the last command waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub question: Option<String>,
     /// The result of the last non-command input.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
@@ -211,14 +219,30 @@ pub struct Controls {
     /// The number of inputs that could have changed the session. It tells the page that an update
     /// is the result of its input, and not just of passing time.
     pub inputs: u64,
-    /// True if the last of them was a line for the past that only looked, and ran in the present.
-    pub has_only_looked: bool,
+    /// What became of the last of them.
+    pub outcome: InputOutcome,
     /// The requests per second that the running clients send, unless they wait for responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_rate: Option<usize>,
     /// What the clients saw in each of the last seconds, the oldest first.
     #[cfg_attr(test, ts(type = "Array<TrafficSecond>"))]
     pub traffic: Vec<TrafficSecond>,
+    /// The last error that the clients saw.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_error: Option<String>,
+}
+
+/// The place at which an input of the page has run.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub enum InputOutcome {
+    #[default]
+    Present,
+    /// The session has continued from the moment that the input named.
+    Past,
+    /// It was meant for the past, and has not run.
+    Refused,
 }
 
 /// A server-sent event: the page keeps its first `keep` events, and `events` replaces the rest.

@@ -560,7 +560,7 @@ fn configure(cluster: &mut Cluster, change: &Override) -> Result<Response, Comma
     let levels = new.levels;
     report.effects = cluster.session().configure(new);
     if levels != old.levels {
-        report.effects.notes.extend(unreachable_level(cluster, levels));
+        report.effects.notes.extend(unreachable_level(&cluster.inspect().ring(), levels));
     }
     Ok(Response::Configured(report))
 }
@@ -575,13 +575,16 @@ fn set_consistency(
     let old = administration.default_levels();
     let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
     administration.set_default_levels(levels)?;
-    let notes = unreachable_level(backend, levels).into_iter().collect();
+    let ring = backend.inspection().ok().map(|inspection| inspection.ring_report());
+    let notes = ring.and_then(|ring| unreachable_level(&ring, levels)).into_iter().collect();
     Ok(Response::Consistency { levels, set: read.is_some() || write.is_some(), notes })
 }
 
 /// Returns a note if a level needs more replicas than a key has.
-fn unreachable_level(backend: &mut dyn Backend, Levels { read, write }: Levels) -> Option<String> {
-    let ring = backend.inspection().ok()?.ring_report();
+pub(crate) fn unreachable_level(
+    ring: &RingReport,
+    Levels { read, write }: Levels,
+) -> Option<String> {
     let replicas = ring.tokens.first()?.replicas.len();
 
     let reads_fail = read.need(replicas) > replicas;

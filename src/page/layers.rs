@@ -9,6 +9,7 @@
 //! | `dots/RING/KEYS` | a sample of the keys |
 //! | `walk/RING/KEY` | the path from a key to its replicas; `KEY` is its text in the recording |
 //! | `moved/MOVED` | a join or a removal |
+//! | `noquorum/RING/KEYS/SIDES` | the keys without a quorum, if the nodes are `a,b c`: two sides |
 //!
 //! A live page fetches layers on demand, from [`draw`]. A saved page has no server, so
 //! [`for_saved_page`] predicts which layers it will ask for, and embeds those.
@@ -24,7 +25,7 @@ use kvsim_sim::api::summary::copies_by_node;
 use kvsim_sim::cluster::Cluster;
 use serde::Serialize;
 
-use super::svg::ring::dial::{Arcs, Dial};
+use super::svg::ring::dial::{Arcs, Dial, NoQuorum};
 use super::svg::ring::movement::{self, Panel};
 use super::svg::ring::walk::{self, Walk};
 
@@ -37,6 +38,7 @@ pub enum Layer {
     Dots(Dots),
     Walk(Walk),
     Moved(Moved),
+    NoQuorum(NoQuorum),
 }
 
 /// The keys on the ring.
@@ -61,6 +63,12 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
         ["dots", ring, keys] => {
             let sample = find_sample(recording, keys)?;
             Some(Layer::Dots(Dots { svg: find_dial(recording, ring)?.dots(&sample) }))
+        }
+        ["noquorum", ring, rest] => {
+            let (keys, sides) = rest.split_once('/')?;
+            let sides: Vec<_> = sides.split(' ').map(|side| side.split(',').collect()).collect();
+            let sample = find_sample(recording, keys)?;
+            Some(Layer::NoQuorum(find_dial(recording, ring)?.keys_without_quorum(&sample, &sides)))
         }
         ["walk", ring, text] => {
             let dial = find_dial(recording, ring)?;

@@ -7,6 +7,7 @@ pub(super) mod ring;
 mod timeline;
 
 use kvsim_core::types::{Time, escape};
+use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{Error, ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
 
 use crate::command::numbers::timespan;
@@ -217,13 +218,16 @@ impl Svg {
     }
 }
 
-/// Returns printable text of at most `max_chars` characters.
-fn short(bytes: &[u8], max_chars: usize) -> String {
-    let text = escape::abbreviated(bytes);
-    if text.chars().count() <= max_chars {
-        text
-    } else {
-        text.chars().take(max_chars - 1).chain(['…']).collect()
+/// Returns printable text of at most `max_columns` columns. A CJK character takes two.
+fn short(bytes: &[u8], max_columns: usize) -> String {
+    console::truncate_str(&escape::abbreviated(bytes), max_columns, "…").into_owned()
+}
+
+/// Like [`short`], for a key. The keys of clients differ only after their prefix, so it is omitted.
+fn key_label(key: &[u8], max_columns: usize) -> String {
+    match key.strip_prefix(KEY_PREFIX.as_bytes()) {
+        Some(rest) => short(&[b"key ", rest].concat(), max_columns),
+        None => short(key, max_columns),
     }
 }
 

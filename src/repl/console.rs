@@ -94,6 +94,7 @@ impl Console {
             self.check_written_file(&parsed.command)?;
             self.check_stream(&parsed.command)
         });
+        driver.annotate(&mut input);
         if let Ok(parsed) = &mut input.parsed {
             self.track_keys(parsed);
         }
@@ -367,8 +368,10 @@ impl StatementOutcome {
 /// Asks before a destructive command, if there is a person to ask. Returns false if the answer is
 /// no.
 fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
-    let Some(editor) = driver.editor() else { return true };
     let Ok(parsed) = &mut input.parsed else { return true };
+    if !driver.can_ask(&parsed.command) {
+        return true;
+    }
     let question = match session.question_before(&parsed.command) {
         Ok(Some(question)) => question,
         Ok(None) => return true,
@@ -389,7 +392,7 @@ fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver
         // Record the confirmation, because saved scripts cannot prompt.
         input.typed.text += " --yes";
     }
-    editor.confirm(&format!("{question} [y/N] "))
+    driver.ask(&question, &input.typed.text)
 }
 
 /// Asks a yes-or-no question. Returns false if there is no person to ask.

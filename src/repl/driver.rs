@@ -4,7 +4,8 @@ use std::io;
 
 use super::Printer;
 use super::editor::LineEditor;
-use crate::command::{CommandError, CommandResult, ParsedCommand, UsageError};
+use crate::command::{Command, CommandError, CommandResult, ParsedCommand, UsageError};
+use crate::session::input::Input;
 
 /// A source of commands: the prompt, a script, a lesson or the web page. The default methods allow
 /// every command, and never prompt.
@@ -22,6 +23,19 @@ pub trait Driver {
     /// Returns the line editor, if the driver is interactive.
     fn editor(&mut self) -> Option<&mut LineEditor> {
         None
+    }
+
+    /// Adds what the driver knows about the origin of a statement.
+    fn annotate(&self, _: &mut Input) {}
+
+    /// Returns true if a person can be asked before this command runs.
+    fn can_ask(&mut self, _: &Command) -> bool {
+        self.editor().is_some()
+    }
+
+    /// Asks a yes-or-no question about the statement `text`. Without a person, the answer is no.
+    fn ask(&mut self, question: &str, _text: &str) -> bool {
+        self.editor().is_some_and(|editor| editor.confirm(&format!("{question} [y/N] ")))
     }
 
     /// Counts the result of the command `name` towards the exit code, and prints it.

@@ -7,40 +7,39 @@
 //! Time passes in *ticks*, and only while a page is watching. Each tick sends a small pulse.
 //! The state follows less often, because it is large and makes the page rebuild its model.
 
+mod panel;
+
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::types::{Duration, Key, Level, Time};
+use kvsim_sim::Cluster;
 use kvsim_sim::api::Load;
 use tempfile::TempPath;
 
+use self::panel::Panel;
 use super::complete::{self, KnownNames};
-use super::driver::{Driver, USE_TERMINAL, not_here};
-use super::lessons::{self, Lesson, read_chapters};
+use super::lessons::{self, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
     SimulationOptions,
 };
-use crate::command::grammar::SessionCommand;
-use crate::command::{
-    Command, CommandError, CommandResult, Effect, ParsedCommand, files, settings,
-};
+use crate::command::{escape, files, settings};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
-use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
+use crate::server::http::ui::{Completion, OtherRing, PageInput, UiServer};
 use crate::session::Session;
-use crate::session::input::{LostStep, parse_typed};
-use crate::session::simulation::{Branch, Simulation};
+use crate::session::simulation::Simulation;
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
 /// Ctrl-C.
 ///
 /// If `options` names an input file, that file runs first. Without a file or a data directory, the
-/// session starts with time running, a few keys, and clients that read them.
+/// session starts with time running, and a few clients at work.
 pub(crate) fn run_ui(
     options: &SessionOptions,
     port: u16,
@@ -185,7 +184,7 @@ impl LivePage {
                 }
                 Ok(input) => {
                     self.server.begin_input();
-                    on_input(repl, input, panel)?;
+                    panel.on_input(repl, input)?;
                     self.publish(repl, panel)?;
                 }
                 Err(RecvTimeoutError::Timeout) => {
@@ -229,70 +228,10 @@ fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
     Ok(())
 }
 
-/// The state of the page's controls. It is also the [`Driver`] of the commands from the page.
-#[derive(Default)]
-struct Panel {
-    /// Virtual seconds per real second, or 0 while time is paused.
-    speed: f64,
-    /// The message that the page shows about the last input.
-    notice: Option<String>,
-    /// See [`Controls::inputs`].
-    inputs: u64,
-    /// See [`Controls::has_only_looked`].
-    has_only_looked: bool,
-    /// The session as it was before the user continued from its past.
-    dropped: Option<Branch>,
-    /// The error of the last command, if it has failed.
-    error: Option<String>,
-}
-
-impl Panel {
-    /// Returns true if each statement of a line only looks at the cluster, or will not run at all.
-    fn only_looks(&self, line: &[u8]) -> bool {
-        parse_typed(line).all(|input| match input.parsed {
-            Ok(parsed) => parsed.effect == Effect::Looks || self.allow(&parsed).is_err(),
-            Err(_) => true,
-        })
-    }
-}
-
-impl Driver for Panel {
-    fn judge(&mut self, result: &CommandResult) {
-        self.error = result.as_ref().err().map(sentence_of);
-    }
-
-    fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        let command = parsed.spec.name;
-        if let Command::Session(SessionCommand::Save { .. }) = parsed.command {
-            let instead = "press Save, or start with `kvsim ui --save FILE`";
-            return Err(CommandError::OpensFile { command, instead });
-        }
-        if parsed.opens_file() {
-            return Err(CommandError::OpensFile { command, instead: USE_TERMINAL });
-        }
-        if parsed.command.needs_terminal() {
-            return Err(not_here(command, "the browser"));
-        }
-        Ok(())
-    }
-
-    fn note(&mut self, _: &mut Printer, text: &str) {
-        self.notice = Some(format!("Note: {text}."));
-    }
-}
-
 /// Returns all that the page draws: the recording and the state of the controls.
 fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
-    let mut controls = Controls {
-        speed: panel.speed,
-        notice: panel.notice.clone(),
-        inputs: panel.inputs,
-        has_only_looked: panel.has_only_looked,
-        solved: repl.solved_lessons.numbers().into_iter().collect(),
-        keeps_data: repl.current().keeps_data(),
-        ..Controls::default()
-    };
-
+    let solved = repl.solved_lessons.numbers().into_iter().collect();
+    let mut controls = Controls { solved, ..panel.controls() };
     if let Some(lesson) = &repl.lesson {
         controls.lesson = Some(lesson.waits_for());
         controls.allowed = lesson.allowed();
@@ -311,145 +250,32 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     if let Some(Load::Rate(rate)) = cluster.inspect().workload().load() {
         controls.client_rate = Some(rate);
     }
-    controls.can_undo = panel.dropped.is_some();
+    controls.client_error =
+        cluster.inspect().last_client_error().map(|error| error.diagnostic().message);
+    controls.data_dir = simulation.data_dir().map(escape::path);
+    controls.free_key = free_key(cluster);
+    controls.can_fill = (1..=1_000).all(|number| !has_value(cluster, &format!("key{number}")));
     controls.can_redo = simulation.can_redo();
     controls.can_go_back = simulation.count_changes() > 0;
     LiveState { recording: simulation.recording(), controls }
 }
 
-/// Handles an input of the page.
-fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
-    repl.console.interrupt.set(false);
-    let is_lesson = repl.lesson.is_some();
-    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    // End the `advance` that the ticks have been extending, so that the journal has it.
-    simulation.stop_time();
-
-    if !matches!(input, PageInput::Speed(_)) {
-        panel.inputs += 1;
-        panel.has_only_looked = false;
+/// Returns `apple`, or else the first of `apple2`, `apple3` and so on that has no value.
+fn free_key(cluster: &Cluster) -> String {
+    let mut key = "apple".to_owned();
+    for number in 2_u64.. {
+        if !has_value(cluster, &key) {
+            break;
+        }
+        key = format!("apple{number}");
     }
-
-    match input {
-        // In a lesson, time passes only by a command, because a goal may depend on it.
-        PageInput::Speed(_) if is_lesson => {}
-        PageInput::Speed(speed) => panel.speed = speed,
-        PageInput::Line { line, refused } => {
-            // Earlier lines never reached the session. If they were steps of a transaction, that
-            // transaction must not commit.
-            if let Some(refused) = refused {
-                repl.lose_input(LostStep::from_line(&refused.text, Some(refused.code)));
-            }
-            run_line(repl, &line, panel)?;
-        }
-        // Going back would drop the later commands, and looking must change nothing.
-        PageInput::Continue(PastMoment { line: Some(line), .. })
-            if panel.only_looks(line.as_bytes()) =>
-        {
-            panel.has_only_looked = true;
-            run_line(repl, line.as_bytes(), panel)?;
-        }
-        // The user has entered a line at a past moment. Running it would discard the later writes
-        // in the data directory, which requires the explicit "Continue from here" button.
-        PageInput::Continue(PastMoment { line: Some(_), .. })
-            if simulation.data_dir().is_some() =>
-        {
-            panel.notice = Some(KEEPS_DATA.to_owned());
-        }
-        PageInput::Continue(moment) => continue_from(repl, moment, panel)?,
-        PageInput::Undo => match panel.dropped.take().map(|branch| simulation.restore(branch)) {
-            Some(Ok(())) => panel.notice = Some(RESTORED.to_owned()),
-            Some(Err(error)) => panel.notice = Some(sentence_of(&error)),
-            None => {}
-        },
-        PageInput::Preview(..) => {}
-    }
-    Ok(())
+    key
 }
 
-/// Goes back to a moment, and runs its line there. Undo can bring back what this drops.
-fn continue_from(repl: &mut Repl, moment: PastMoment, panel: &mut Panel) -> io::Result<()> {
-    let place = place_of(repl);
-    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    panel.speed = 0.0;
-    let present = simulation.branch();
-    // After several steps back without a change, Undo returns to before the first.
-    let has_changed = !simulation.can_redo();
-    let summary = match simulation.continue_from(moment.commands, moment.virtual_us) {
-        Ok(summary) => summary,
-        // The line was meant for the past, so it must not run in the present.
-        Err(error) => {
-            panel.notice = Some(sentence_of(&error));
-            return Ok(());
-        }
-    };
-
-    let time = simulation.cluster().now();
-    let earlier = panel.dropped.take().filter(|_| !has_changed);
-    panel.error = None;
-    if let Some(line) = moment.line {
-        run_line(repl, line.as_bytes(), panel)?;
-    }
-    if summary.is_none() || place_of(repl) != place {
-        return Ok(());
-    }
-
-    // A line that has failed at once, such as `kill node9`, is a typo too.
-    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    if panel.error.is_some() && simulation.can_redo() && simulation.cluster().now() == time {
-        let error = simulation.restore(present).err();
-        panel.notice = error.as_ref().map(sentence_of).or(panel.error.take());
-        panel.has_only_looked = true;
-        panel.dropped = earlier;
-    } else {
-        panel.dropped = earlier.or(Some(present));
-        panel.notice = summary;
-    }
-    Ok(())
-}
-
-/// Returns the title of the session on the page, and the position in its lesson.
-fn place_of(repl: &mut Repl) -> (Option<String>, Option<(usize, usize)>) {
-    let title = repl.current().simulation().map(|simulation| simulation.title.clone());
-    (title, repl.lesson.as_ref().map(Lesson::place))
-}
-
-/// Returns an error and its hint as one line.
-fn sentence_of(error: &CommandError) -> String {
-    let diagnostic = error.diagnostic();
-    let summary = diagnostic.summary().to_string();
-    match diagnostic.hint {
-        Some(hint) => format!("{summary}; {hint}"),
-        None => summary,
-    }
-}
-
-/// Runs a command line from the page, and updates the controls.
-fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
-    let place = place_of(repl);
-    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    let could_redo = simulation.can_redo();
-    let old_notice = panel.notice.take();
-
-    repl.run_typed(line, panel)?;
-
-    // The line may have opened or left a lesson, so look the simulation up again.
-    let has_moved_on = place_of(repl) != place;
-    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    let can_redo = simulation.can_redo();
-    // Passing time would discard the undone commands.
-    if can_redo || has_moved_on {
-        panel.speed = 0.0;
-    }
-
-    // Undo and its notice last until the next change.
-    let is_change = !(could_redo && can_redo || panel.only_looks(line));
-    if is_change || has_moved_on {
-        panel.dropped = None;
-    } else if panel.dropped.is_some() && panel.notice.is_none() {
-        panel.notice = old_notice;
-    }
-    Ok(())
+/// Returns true if a running replica has a value for `key`.
+fn has_value(cluster: &Cluster, key: &str) -> bool {
+    let newest = |key: Key| cluster.inspect().newest_value(&key, Some(Level::One));
+    Key::new(key).ok().and_then(newest).flatten().is_some()
 }
 
 /// Lets the virtual time of one tick pass, or as much as the machine manages before `deadline`.
@@ -475,17 +301,13 @@ fn run_tick(
     repl.console.report(reports, panel)
 }
 
-/// The first line of a new session. The page labels up to twelve keys, so a scenario can add more.
-/// Clients that only read use these keys, and add none of their own.
-const OPENING: &str = "fill 10; clients --rate 10 --mix 100/0";
+/// The first line of a new session. It is slow enough to follow each request, and half of them are
+/// writes. The page labels up to twelve keys, so the user can add some.
+const OPENING: &str = "clients --rate 2 --keys 5";
 /// One more than the replicas of a key, so that not every node has every key.
 const OPENING_NODES: usize = 4;
 /// Few enough for the page to draw every token with up to six nodes.
 const OPENING_VNODES: u16 = 4;
-const KEEPS_DATA: &str = "The command was not run, because running it in the past would drop \
-                          later writes from the data directory. Press Continue from here, or go \
-                          to the end of the timeline.";
-const RESTORED: &str = "The dropped commands are back.";
 /// The real time between two pulses.
 const TICK: Duration = Duration::from_millis(100);
 /// The real time between two states while time runs. An election or a failure is at most this late.

@@ -34,6 +34,9 @@ pub struct Typed {
     pub is_quiet: bool,
     /// True if a person has typed it on a line of its own.
     pub is_alone: bool,
+    /// The number of the click or drag on the page that has sent it. `back` undoes all statements
+    /// of such a gesture at once.
+    pub gesture: Option<u64>,
     /// What becomes of a hint that suggests a command, if the statement fails when it runs.
     pub suggestions: Suggestions,
 }

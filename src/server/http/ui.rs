@@ -5,8 +5,8 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /` | the page |
-//! | `GET /updates` | server-sent events: states, pulses, and `running` during a long input |
-//! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo` | 204 |
+//! | `GET /updates` | server-sent events: states, pulses, and the heartbeats `idle` and `running` |
+//! | `POST /command`, `/gesture`, `/speed`, `/stop`, `/continue`, `/undo`, `/confirm` | 204 |
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |
 //!
@@ -51,14 +51,17 @@ use crate::server::catch_termination;
 /// An input from the page.
 #[derive(Debug)]
 pub enum PageInput {
-    /// A command line, with any lines that were `refused` since the previous one.
-    Line { line: Vec<u8>, refused: Option<RefusedLines> },
+    /// A command line, with any lines that were `refused` since the previous one. A *gesture* is a
+    /// line that the page has written for one click or drag.
+    Line { line: Vec<u8>, is_gesture: bool, refused: Option<RefusedLines> },
     /// Sets the speed, in virtual seconds per real second.
     Speed(f64),
     /// Resumes the session from an earlier point.
     Continue(PastMoment),
     /// Restores the commands that `Continue` discarded.
     Undo,
+    /// Answers the open question.
+    Confirm(bool),
     /// Draws the ring for different settings, without applying them.
     Preview(OtherRing, oneshot::Sender<Option<Preview>>),
 }
@@ -80,6 +83,13 @@ pub struct PastMoment {
     #[cfg_attr(test, ts(as = "u64"))]
     pub virtual_us: Time,
     pub line: Option<String>,
+    /// True if the page has written the line for one click or drag.
+    #[serde(default)]
+    pub is_gesture: bool,
+    /// True if the user has not gone back on purpose, and the picture only lags behind. No command
+    /// may then be dropped.
+    #[serde(default)]
+    pub is_lagging: bool,
 }
 
 /// Ring settings to preview, from the page's sliders.
@@ -250,12 +260,17 @@ impl UiState {
     }
 
     /// Passes a line to the session. If it is refused, the session learns that with the next line.
-    fn send_line(&self, line: Result<Vec<u8>, HttpError>) -> Result<StatusCode, HttpError> {
+    fn send_line(
+        &self,
+        line: Result<Vec<u8>, HttpError>,
+        is_gesture: bool,
+    ) -> Result<StatusCode, HttpError> {
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         let (error, code, mut text) = match line {
             Ok(line) => {
                 let text = String::from_utf8_lossy(&line).into_owned();
-                let result = self.send(PageInput::Line { line, refused: refused.clone() });
+                let result =
+                    self.send(PageInput::Line { line, is_gesture, refused: refused.clone() });
                 let Err(error) = result else {
                     *refused = None;
                     return Ok(StatusCode::NO_CONTENT);
@@ -279,9 +294,14 @@ impl UiState {
         self.published.borrow().clone()
     }
 
-    /// Returns the server-sent event for a page that is up to date: `running`, or an empty comment.
+    /// Returns the server-sent event for a page that is up to date. A page that gets none for a
+    /// while knows that kvsim is suspended.
     fn heartbeat(&self) -> &'static str {
-        if self.is_running.load(Ordering::Relaxed) { "event: running\ndata:\n\n" } else { ":\n\n" }
+        if self.is_running.load(Ordering::Relaxed) {
+            "event: running\ndata:\n\n"
+        } else {
+            "event: idle\ndata:\n\n"
+        }
     }
 
     fn stop(&self) -> StatusCode {
@@ -295,7 +315,9 @@ fn router(state: &Arc<UiState>) -> Router {
     Router::new()
         .route("/", get(async |ui: Ui| page(ui.html.clone())))
         .route("/updates", get(updates))
-        .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await)))
+        .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await, false)))
+        .route("/gesture", post(async |ui: Ui, body| ui.send_line(read(body).await, true)))
+        .route("/confirm", post(confirm))
         .route("/speed", post(speed))
         .route("/continue", post(continue_from))
         .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
@@ -364,6 +386,10 @@ async fn save(ui: Ui) -> Result<Response, HttpError> {
 
 async fn continue_from(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
     ui.send(PageInput::Continue(parse(body).await?))
+}
+
+async fn confirm(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
+    ui.send(PageInput::Confirm(parse(body).await?))
 }
 
 async fn preview(ui: Ui, body: Body) -> Result<Response, HttpError> {

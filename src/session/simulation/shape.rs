@@ -15,6 +15,7 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::Simulation;
 use super::journal::command_texts;
 use super::replay::ReplayError;
+use crate::command::execute::unreachable_level;
 use crate::command::measures::{MEASURES, Measure, Reading, Role};
 use crate::command::numbers::{counted, plural};
 use crate::command::response::{ClusterSummary, Comparison, ReplayReport, SettingChange};
@@ -55,6 +56,8 @@ impl Simulation {
             ReplayReport { commands, differences: differences.len(), before, after, measures };
         report.effects.notes = first_differences(differences);
         report.effects.notes.extend(too_few_nodes(self.cluster()));
+        let ring = self.cluster().inspect().ring();
+        report.effects.notes.extend(unreachable_level(&ring, self.cluster().config().levels));
         if self.cluster().inspect().workload().is_unmeasured(self.cluster().now()) {
             report.effects.notes.push(UNMEASURED_CLIENTS.to_owned());
         }

@@ -139,8 +139,7 @@ impl Simulation {
 
     /// Counts the changes that `back` can undo.
     pub fn count_changes(&self) -> usize {
-        let recent = self.journal.past().skip(self.journal.checkpoint());
-        recent.filter(|entry| self.is_change(entry)).count()
+        self.changes(self.journal.past(), self.journal.checkpoint()).len()
     }
 
     pub fn can_redo(&self) -> bool {
@@ -194,9 +193,7 @@ impl Simulation {
         self.stop_time();
         let past = self.replayable_past().map_err(cannot_go_back)?;
 
-        // A long recording has dropped its first commands, so count from the end.
-        let later_commands = self.count_recorded_commands().saturating_sub(commands);
-        let begun_count = start_of_last_commands(&past, later_commands);
+        let begun_count = start_of_last_commands(&past, self.count_commands_after(commands));
 
         let time = time.max(self.earliest());
         let has_undone =
@@ -242,9 +239,13 @@ impl Simulation {
         replayed.map_err(|error| error.trying_to("undo"))
     }
 
-    fn count_recorded_commands(&self) -> usize {
+    /// Counts the commands of the page's recording after its first `commands`. A long recording has
+    /// dropped the first commands of the journal, so only a count from the end suits both.
+    pub fn count_commands_after(&self, commands: usize) -> usize {
         let events = self.recording().events;
-        events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. })).count()
+        let all =
+            events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }));
+        all.count().saturating_sub(commands)
     }
 
     /// Makes the present the earliest state that `back` and `goto` can reach.
@@ -465,9 +466,26 @@ impl Simulation {
         }
     }
 
-    /// Returns the indices of the entries that `back` and `redo` count, from `first` on.
-    fn changes(&self, entries: &[Entry], first: usize) -> Vec<usize> {
-        (first..entries.len()).filter(|index| self.is_change(&entries[*index])).collect()
+    /// Returns the indices of the entries that `back` and `redo` count, from `first` on. Of the
+    /// changes of one gesture, only the first counts.
+    fn changes<'a>(
+        &self,
+        entries: impl IntoIterator<Item = &'a Entry>,
+        first: usize,
+    ) -> Vec<usize> {
+        let mut changes = Vec::new();
+        let mut last_gesture = None;
+        for (index, entry) in entries.into_iter().enumerate().skip(first) {
+            if !self.is_change(entry) {
+                continue;
+            }
+            let gesture = entry.typed.as_ref().and_then(|typed| typed.gesture);
+            if gesture.is_none() || gesture != last_gesture {
+                changes.push(index);
+            }
+            last_gesture = gesture;
+        }
+        changes
     }
 
     /// Returns true for a command that changed something or tried to, such as a write that failed.

@@ -466,7 +466,7 @@ pub struct NodeView {
     pub vote: Option<NodeName>,
     /// The nodes that it suspects.
     pub suspects: Vec<NodeName>,
-    /// The nodes that it believes dead.
+    /// The nodes that it believes dead, or that have announced their shutdown.
     pub dead: Vec<NodeName>,
 }
 
@@ -633,12 +633,14 @@ pub fn figures_event(node: &Node, name_of: impl Fn(NodeId) -> NodeName) -> Recor
 /// Returns a node's view of the others. `now` is its monotonic time.
 pub fn view_of(node: &Node, now: Time, name_of: impl Fn(NodeId) -> NodeName) -> NodeView {
     let agent = node.agent();
-    let names_in = |state: MemberState| {
-        let members = agent.membership().states(now).filter(|(.., other)| *other == state);
-        members.map(|(id, ..)| name_of(id)).collect()
-    };
-    let suspects = names_in(MemberState::Suspect);
-    let dead = names_in(MemberState::Down);
+    let (mut suspects, mut dead) = (Vec::new(), Vec::new());
+    for (id, .., state) in agent.membership().states(now) {
+        match state {
+            MemberState::Up => {}
+            MemberState::Suspect => suspects.push(name_of(id)),
+            MemberState::Down | MemberState::Left => dead.push(name_of(id)),
+        }
+    }
     let election = agent.election();
     NodeView {
         leader: agent.leader().map(&name_of),

@@ -567,6 +567,12 @@ impl<'a> Inspector<'a> {
         recorder.traffic.last_seconds(self.world.now)
     }
 
+    /// Returns the last error that the simulated clients saw, while a recording is made.
+    #[doc(hidden)]
+    pub fn last_client_error(&self) -> Option<&'a Error> {
+        self.observers.recorder.as_ref()?.traffic.last_error.as_ref()
+    }
+
     /// Returns the [`Observer`] that was attached from outside, such as a test's checker.
     pub fn observer(&self) -> Option<&'a dyn Observer> {
         self.observers.outside.as_deref()

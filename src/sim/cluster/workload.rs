@@ -38,7 +38,7 @@ use std::collections::BTreeMap;
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Diagnostic, Duration, Key, NodeId, Time, Version};
+use kvsim_core::types::{CacheMode, Diagnostic, Duration, Key, NodeId, Time, Token, Version};
 
 use self::hot_keys::KeyCounter;
 use self::key_set::KeySet;
@@ -325,8 +325,9 @@ impl WorkloadState {
             cache: CacheMode::Fill,
         };
 
+        let token = key.as_ref().ok().map(Key::token);
         let to_send = key.map(|key| KeyRequest { key, action, options }).map_err(Error::from);
-        Some((Attempt { request, node, travel }, to_send))
+        Some((Attempt { request, token, node, travel }, to_send))
     }
 
     /// Notes that the cluster has accepted or refused an attempt.
@@ -346,7 +347,7 @@ impl WorkloadState {
                 if let Some(recorder) = &mut observers.recorder
                     && let Some(node) = attempt.node
                 {
-                    recorder.on_refusal(node);
+                    recorder.on_refusal(node, attempt.token);
                 }
                 // A refusal is an immediate answer. The pause takes the place of the round trip.
                 let attempt = Attempt { travel: PAUSE_AFTER_REFUSAL, ..attempt };
@@ -487,6 +488,8 @@ struct SimulatedClients {
 #[derive(Debug)]
 pub(super) struct Attempt {
     request: WorkloadRequest,
+    /// The token of its key, unless that is invalid.
+    token: Option<Token>,
     /// The coordinator that the client has chosen, if any node was serving.
     node: Option<NodeId>,
     /// The network time from the client to the coordinator and back.
@@ -631,6 +634,9 @@ impl SimulatedClients {
         {
             recorder.count_request(world, status);
             recorder.traffic.add(world.now, status, took);
+            if let Err(error) = answer {
+                recorder.traffic.last_error = Some(error.clone());
+            }
         }
 
         // Only a closed loop sends a new request after an answer. Any load may retry.

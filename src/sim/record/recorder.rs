@@ -189,7 +189,7 @@ impl Recorder {
     }
 
     pub fn take_pulse(&mut self, world: &World) -> Pulse {
-        self.pulse.replace(PulseSampler::default()).unwrap_or_default().finish(world)
+        self.pulse.get_or_insert_default().finish(world)
     }
 
     /// Notes that a setting has changed, which may have fsynced WALs or emptied caches.

@@ -446,3 +446,10 @@ fn name_of_a_setting_leads_to_config() {
         assert!(run(&format!("help {name}"), &[]).status.success(), "{name}");
     }
 }
+
+#[test]
+fn fewer_replicas_warn_of_a_level_that_needs_more() {
+    let warning = "writes will fail, because a key has only 2 replicas";
+    assert!(printed("consistency --write 3; config replicas 2", &[]).contains(warning));
+    assert!(!printed("consistency --write all; config replicas 2", &[]).contains("will fail"));
+}

@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::lessons::{SOLUTIONS, exercises, opening_answers};
@@ -184,8 +184,9 @@ fn foreign_requests_and_file_commands_are_rejected() {
 }
 
 #[test]
-fn only_a_new_session_in_memory_gets_keys_clients_and_time() {
-    for (arguments, vnodes, fills) in [
+fn only_a_new_session_in_memory_gets_clients_and_time() {
+    let opening = "clients --rate 2 --keys 5";
+    for (arguments, vnodes, openings) in [
         (&[][..], 4, 1),
         (&["--vnodes", "9"], 9, 1),
         (&["--data-dir", "data"], 128, 0),
@@ -194,12 +195,12 @@ fn only_a_new_session_in_memory_gets_keys_clients_and_time() {
         let mut ui = Ui::start_plain(arguments);
         let first = ui.wait(|_| true);
         assert_eq!(first["settings"]["vnodes"], vnodes);
-        assert_eq!(first["speed"], fills as f64);
-        assert_eq!(first["client_rate"].is_number(), fills > 0);
-        assert_eq!(ui.events.iter().filter(|event| event["text"] == "fill 10").count(), fills);
+        assert_eq!(first["speed"], openings as f64);
+        assert_eq!(first["client_rate"].is_number(), openings > 0);
+        assert_eq!(ui.events.iter().filter(|event| event["text"] == opening).count(), openings);
     }
     let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
-    assert!(replayable_script(&mut ui).contains("\nfill 10\n"));
+    assert!(replayable_script(&mut ui).contains(&format!("\n{opening}\n")));
 }
 
 #[test]
@@ -242,14 +243,65 @@ fn looking_in_the_past_keeps_the_future() {
         let mut ui = Ui::start(arguments);
         let hash = ui.run("put a 1; kill node1")["event_hash"].clone();
         for line in ["stats", "kil node2", "'open", "help; nodes", "consistency", "load a"] {
-            let moment = serde_json::json!({ "commands": 1, "virtual_us": 0, "line": line });
+            let moment = json!({ "commands": 1, "virtual_us": 0, "line": line });
             ui.post("/continue", &moment.to_string());
             let update = ui.wait(|_| true);
             assert_eq!(update["event_hash"], hash, "{line}");
-            assert_eq!(update["has_only_looked"], true, "{line}");
+            assert_eq!(update["outcome"], "present", "{line}");
         }
         assert_eq!(ui.count("kil node2"), 1);
     }
+}
+
+#[test]
+fn read_or_lagging_change_drops_no_command() {
+    let mut ui = Ui::start(&[]);
+    ui.run("put a 1; put b 2");
+    for (line, is_lagging) in [("get a", false), ("kill node3", true)] {
+        let moment =
+            json!({ "commands": 1, "virtual_us": 0, "line": line, "is_lagging": is_lagging });
+        ui.post("/continue", &moment.to_string());
+        assert_eq!(ui.wait(|_| true)["outcome"], "present", "{line}");
+        assert_eq!([ui.count(line), ui.count("put b 2")], [1, 1], "{line}");
+    }
+}
+
+#[test]
+fn back_undoes_a_whole_gesture_which_prints_no_report() {
+    let mut ui = Ui::start(&[]);
+    ui.run("clients --rate 10; advance 1s");
+    ui.post("/gesture", "clients stop; kill node1; get a; kill node2");
+    ui.post("/gesture", "kill node3");
+    ui.run("back");
+    assert_eq!([ui.count("kill node2"), ui.count("requests succeeded")], [1, 0]);
+    ui.run("back");
+    assert_eq!(ui.events.iter().filter(|event| event["text"] == "clients stop").count(), 0);
+    assert_eq!(ui.run("redo 1")["client_rate"], Value::Null);
+    assert_eq!(ui.events.iter().filter(|event| event["text"] == "kill node2").count(), 1);
+}
+
+#[test]
+fn goto_asks_before_it_removes_writes() {
+    let mut ui = Ui::start(&["--data-dir", "data"]);
+    ui.run("put a 1; put b 2");
+    for (answer, writes_left) in [("false", 1), ("true", 0)] {
+        ui.post("/command", "goto 0; kill node1");
+        let asked = ui.wait(|update| update["question"].is_string());
+        assert!(asked["question"].as_str().unwrap().contains("Undo 2 commands?"), "{asked}");
+        assert_eq!(asked["data_dir"], "data");
+        ui.post("/confirm", answer);
+        ui.wait(|update| update["question"].is_null());
+        let puts = ui.events.iter().filter(|event| event["text"] == "put b 2");
+        assert_eq!([puts.count(), ui.count("kill node1")], [writes_left, 0]);
+    }
+}
+
+#[test]
+fn scenario_gets_keys_that_have_no_value() {
+    let mut ui = Ui::start(&[]);
+    let offer = |update: Value| json!([update["free_key"], update["can_fill"]]);
+    assert_eq!(offer(ui.run("put pear 1")), json!(["apple", true]));
+    assert_eq!(offer(ui.run("mput apple 1 apple2 2 key777 3")), json!(["apple3", false]));
 }
 
 /// Only on Linux is the program that opens the browser looked up in the `PATH`.
@@ -484,7 +536,7 @@ fn lesson_reports_choice_goals_and_progress() {
     let open = ui.run("lesson 1; b");
     assert!(ui.events.iter().any(|event| event["type"] == "choice" && event["choice"] == 1));
     assert_eq!(open["goals"][0][1], false);
-    assert_eq!(open["solved"], serde_json::json!([]));
+    assert_eq!(open["solved"], json!([]));
 
     // A hint must not become a step of the lesson.
     let paragraphs = |ui: &Ui| ui.events.iter().filter(|event| event["type"] == "say").count();
@@ -492,8 +544,8 @@ fn lesson_reports_choice_goals_and_progress() {
     ui.run("hint");
     assert_eq!(paragraphs(&ui), before);
 
-    assert_eq!(ui.run("solution")["solved"], serde_json::json!([]));
-    assert_eq!(ui.run("again; removenode node1")["solved"], serde_json::json!([1]));
+    assert_eq!(ui.run("solution")["solved"], json!([]));
+    assert_eq!(ui.run("again; removenode node1")["solved"], json!([1]));
 }
 
 #[test]
@@ -520,7 +572,7 @@ fn undo_reopens_a_solved_exercise() {
     }
     // Solving the first exercise twice does not solve the second one.
     let solved = ui.run("kill node1 --power-loss; restart node1");
-    assert_eq!(solved["solved"], serde_json::json!([]));
+    assert_eq!(solved["solved"], json!([]));
 }
 
 #[test]
@@ -559,7 +611,7 @@ fn replayed_session_saves_replayable_script() {
     ui.run("config vnodes 4; config replicas 2");
     assert_eq!(
         ui.run("get a")["settings"],
-        serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 })
+        json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 })
     );
     let script = replayable_script(&mut ui);
     assert!(script.contains("config replicas 2\nadvance 9s"), "{script}");

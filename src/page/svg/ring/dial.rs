@@ -7,15 +7,16 @@
 use std::collections::BTreeMap;
 use std::f64::consts::TAU;
 
+use console::measure_text_width;
 use kvsim_core::ring::Ring;
-use kvsim_core::types::{Key, NodeId, Token};
+use kvsim_core::types::{Key, Level, NodeId, Token};
 use kvsim_sim::api::recording::{KeySample, MAX_NAMED_KEYS, NodeName, RingMember};
 use kvsim_sim::api::summary::primary_shares;
 use serde::Serialize;
 
 use super::drawing::{Drawing, arc, hue_class, line, polar, spread, turn};
 use crate::command::numbers::{grouped, percent};
-use crate::page::svg::short;
+use crate::page::svg::key_label;
 
 /// A ring that is being drawn.
 pub struct Dial {
@@ -32,6 +33,18 @@ pub struct Arcs {
     pub svg: String,
     /// The part of the ring for which each node is the primary, such as `21.0%`.
     shares: Vec<(NodeName, String)>,
+}
+
+/// The keys without a quorum.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct NoQuorum {
+    /// A disc for each, to lie behind its dot.
+    svg: String,
+    count: usize,
+    /// The number of all dots, which may be only a sample of the keys.
+    keys: usize,
+    is_sample: bool,
 }
 
 impl Dial {
@@ -158,10 +171,31 @@ impl Dial {
         if has_names {
             name_keys(&mut drawing, keys.iter());
         }
-        if !keys.is_empty() {
-            dot_legend(&mut drawing, *zeros);
-        }
+        dot_legend(&mut drawing, *zeros);
         drawing.0
+    }
+
+    /// Marks the keys of which no `side` has a majority of the replicas. A side has the names of
+    /// running nodes that can reach each other.
+    pub fn keys_without_quorum(&self, sample: &KeySample, sides: &[Vec<&str>]) -> NoQuorum {
+        let has_quorum = |token: &Token| {
+            let owners = self.ring.owners(*token);
+            let replicas = owners.as_slice();
+            sides.iter().any(|side| {
+                let present = replicas.iter().filter(|node| side.contains(&self.name(**node)));
+                present.count() >= Level::Quorum.need(replicas.len())
+            })
+        };
+        let KeySample { keys, zeros } = sample;
+        let tokens: Vec<Token> = keys.iter().map(Key::token).filter(|it| !has_quorum(it)).collect();
+
+        let has_names = keys.len() <= MAX_NAMED_KEYS;
+        let place =
+            |token: &Token| if has_names { dot_at(*token, OUTER_DOTS) } else { dot(*token) };
+        let mut drawing = Drawing::default();
+        let width = 2.2 * dot_size(keys.len());
+        drawing.stroke("round fault", width, &tokens.iter().map(place).collect::<String>());
+        NoQuorum { svg: drawing.0, count: tokens.len(), keys: keys.len(), is_sample: *zeros > 0 }
     }
 }
 
@@ -179,10 +213,10 @@ struct PlacedName {
 fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     let mut placed: Vec<PlacedName> = Vec::new();
     for key in keys {
-        let name = short(key.bytes(), 12);
+        let name = key_label(key.bytes(), 12);
         let middle = turn(key.token());
-        // Estimate 8 pixels per character and a margin, and convert half of that to turns.
-        let half_length = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
+        // Estimate 8 pixels per column and a margin, and convert half of that to turns.
+        let half_length = (4.0 * measure_text_width(&name) as f64 + 4.0) / (TAU * INNER_DOTS);
         let overlaps = |other: &PlacedName| {
             // Measure the shorter way around the ring.
             let distance = 0.5 - ((middle - other.middle).abs() - 0.5).abs();
@@ -204,15 +238,13 @@ fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     }
 }
 
-/// Draws the legend that says how many keys a dot represents: 2 to the power of `zeros`, as in a
-/// [`KeySample`].
+/// Draws the legend that says how many keys a dot represents, if more than one: 2 to the power of
+/// `zeros`, as in a [`KeySample`].
 pub(super) fn dot_legend(drawing: &mut Drawing, zeros: u32) {
-    let text = if zeros == 0 {
-        "a dot is a key".to_owned()
-    } else {
-        format!("1 dot for {} keys", grouped(1 << zeros))
-    };
-    drawing.text((-LEGEND_X, LEGEND_Y), "minor dim", &text);
+    if zeros > 0 {
+        let text = format!("1 dot for {} keys", grouped(1 << zeros));
+        drawing.text((-LEGEND_X, LEGEND_Y), "minor dim", &text);
+    }
 }
 
 /// Returns the path data of a key's dot. The token's high bits decide the angle. One of its lower

@@ -158,7 +158,11 @@ fn card(
 /// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if there
 /// is none, or if the cluster had only a few keys.
 pub fn last_movement(recording: &Recording) -> Option<String> {
-    let panels = panels(find_last_movement(recording)?);
+    let movement = find_last_movement(recording)?;
+    if movement.has_few_keys() {
+        return None;
+    }
+    let panels = panels(movement);
 
     let mut drawing = Drawing::default();
     let (_, flow_height) = panels[0].flow_size;

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use kvsim_core::types::NodeId;
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::recording::{Movement, RingMember};
+use kvsim_sim::api::summary::primary_shares;
 use serde::Serialize;
 
 use super::dial::{
@@ -37,7 +38,8 @@ pub struct Panel {
     pub strip_size: (f64, f64),
     /// The drawing of the ring.
     pub dial: String,
-    /// The drawing of the nodes with the ribbons between them, and its size.
+    /// The drawing of the nodes with the ribbons between them, and its size. It is empty if there
+    /// are only a few keys.
     pub flow: String,
     pub flow_size: (f64, f64),
 }
@@ -48,6 +50,9 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
     let primaries = &movement.primaries;
     let (cards, card_of) = change.cards();
     let mut flows = vec![Flow::new(&cards, &card_of, &primaries.on_ring)];
+    if movement.has_few_keys() {
+        return vec![change.of_arcs(&flows[0])];
+    }
     if movement.is_comparable {
         flows.push(Flow::new(&cards, &card_of, &primaries.by_modulo));
     }
@@ -160,20 +165,61 @@ impl Change<'_> {
         Card { name, hue: self.hue(first.id), is_node: group.len() == 1, is_changed }
     }
 
-    /// Describes the change on the ring.
-    fn on_ring(&self, flow: &Flow) -> Parts {
+    /// Returns the nodes that join or leave, and the verb for that.
+    fn subject_and_verb(&self) -> (String, &'static str) {
         let names: Vec<_> = self.changed.iter().map(|node| &*node.member.name).collect();
         let subject =
             if names.len() <= 3 { list(&names) } else { format!("{} nodes", names.len()) };
         let verb =
             if self.is_join { "joins" } else { inflect(names.len() as u64, "leaves", "leave") };
-        let Movement { replicas, lost_keys, copies: (moved_copies, copies), .. } = *self.movement;
-        let effect = if replicas == 1 {
+        (subject, verb)
+    }
+
+    /// Draws only the dial, with the share of the ring that moves. That of a few keys is chance.
+    fn of_arcs(&self, flow: &Flow) -> Panel {
+        let Parts { subtitle: keys_subtitle, reason, mut dial, .. } = self.on_ring(flow);
+        self.dots(&mut dial, ON_RING);
+        let [old, new] = &self.dials;
+        let larger = if self.is_join { new } else { old };
+        let shares = primary_shares(&larger.ring).into_iter();
+        let share = percent(
+            shares.filter(|(node, _)| self.has_changed(*node)).map(|(_, share)| share).sum(),
+        );
+        dial.text((0.0, -10.0), "huge bold centred ink", &share);
+        dial.text((0.0, 28.0), "centred dim", "of the ring");
+
+        let (subject, verb) = self.subject_and_verb();
+        let subtitle = match (self.movement.lost_keys, flow.keys()) {
+            (0, 0) => "There are no keys to move.".to_owned(),
+            (0, _) => format!("{} {}.", moved_of_all(flow), self.effect(flow)),
+            _ => keys_subtitle,
+        };
+        Panel {
+            title: format!("{subject} {verb}: {share} of the ring gets a new owner"),
+            subtitle,
+            reason,
+            strip: String::new(),
+            strip_size: STRIP_SIZE,
+            dial: dial.0,
+            flow: String::new(),
+            flow_size: flow.size(),
+        }
+    }
+
+    /// Says what happens to the keys that move.
+    fn effect(&self, flow: &Flow) -> &'static str {
+        if self.movement.replicas == 1 {
             inflect(flow.moved(), "moves", "move")
         } else {
             inflect(flow.moved(), "gets a new primary", "get a new primary")
-        };
-        let title = format!("{subject} {verb}: {} {effect}", moved_of_all(flow));
+        }
+    }
+
+    /// Describes the change on the ring.
+    fn on_ring(&self, flow: &Flow) -> Parts {
+        let (subject, verb) = self.subject_and_verb();
+        let Movement { replicas, lost_keys, copies: (moved_copies, copies), .. } = *self.movement;
+        let title = format!("{subject} {verb}: {} {}", moved_of_all(flow), self.effect(flow));
 
         let direction = if self.is_join { "to" } else { "from" };
         let mut subtitle = format!("On the ring, keys move only {direction} {subject}.");
@@ -290,7 +336,9 @@ impl Change<'_> {
             drawing.add("</g>");
         }
         dot_legend(drawing, *zeros);
-        drawing.text((203.0, 196.0), "minor right dim", "grey keys stay");
+        if !staying.is_empty() {
+            drawing.text((203.0, 196.0), "minor right dim", "grey keys stay");
+        }
     }
 }
 

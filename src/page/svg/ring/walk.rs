@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::dial::{BEAD_GAP, BEAD_ORBIT, Dial, RADIUS, WIDTH, bead_on_stalk, bead_places};
 use super::drawing::{BEAD_RADIUS, Drawing, arc, hue_class, line, polar, spread, turn};
 use crate::command::numbers::grouped;
-use crate::page::svg::{Point, short};
+use crate::page::svg::{Point, key_label};
 
 /// The drawing of a walk.
 #[derive(Debug, Serialize)]
@@ -161,7 +161,7 @@ impl Walker<'_> {
         ];
         self.drawing.stroke("ink", 2.0, &arc(start, neck.max(start), ARROW_RADIUS));
         self.drawing.polygon("ink", &head);
-        self.drawing.text((0.0, -8.0), "major bold centred ink", &short(self.key.bytes(), 11));
+        self.drawing.text((0.0, -8.0), "major bold centred ink", &key_label(self.key.bytes(), 11));
         self.drawing.text((0.0, 16.0), "minor centred dim", &self.hash_caption());
     }
 
@@ -195,7 +195,7 @@ impl Walker<'_> {
         self.drawing.polygon("ink", &head);
         self.drawing.diamond(tail);
 
-        self.drawing.text((KEY_X - 4.0, KEY_NAME_Y), "bold ink", &short(self.key.bytes(), 14));
+        self.drawing.text((KEY_X - 4.0, KEY_NAME_Y), "bold ink", &key_label(self.key.bytes(), 14));
         self.drawing.text((KEY_X + 8.0, HASH_Y), "minor dim", &self.hash_caption());
         let magnification = (pixels_per_turn / (TAU * RADIUS)).round() as u64;
         let title = format!("magnified {}×", grouped(magnification));

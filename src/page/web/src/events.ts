@@ -14,7 +14,7 @@ export type PlotImage = { title: string, svg: string };
 
 export type Pulse = { virtual_us: number, messages: Array<PulseMessage>, loads: { [key in string]: number }, queues: { [key in string]: number } };
 
-export type PulseMessage = { from?: string, to?: string, what: string, fate: 'delivered' | 'dropped' | 'cut' };
+export type PulseMessage = { from?: string, to?: string, what: string, fate: 'delivered' | 'dropped' | 'cut', token?: string, primary?: string };
 
 export type QuizQuestion = { text: string, choices: Array<string>, correct?: number, why: string };
 

@@ -1,6 +1,6 @@
 import { changeRate, cluster, currentStep, seek, step, stepCommand, stepMark, toEnd } from "./player";
 import { togglePlay } from "./server";
-import { explain, isUnfolded, panel, resetView } from "./view";
+import { explain, isUnfolded, panel, resetView, showsMore } from "./view";
 
 /** Each row has the keys as the help shows them, their meaning, and their actions. */
 export const SHORTCUTS: [string, string, Record<string, () => unknown>][] = [
@@ -20,10 +20,15 @@ export const SHORTCUTS: [string, string, Record<string, () => unknown>][] = [
     { w: () => cluster.value.problem && explain(cluster.value.problem) },
   ],
   ["M", "show the messages of the key", { m: () => (panel.value = {}) }],
-  ["K", "find a key", { k: () => document.getElementById("key")?.focus() }],
+  ["K", "find a key", { k: focusKeyFinder }],
   ["/", "go to the prompt of kvsim ui", { "/": focusPrompt }],
   ["Esc", "close the panel, end a preview", { Escape: resetView }],
 ];
+
+function focusKeyFinder() {
+  showsMore.value = true;
+  setTimeout(() => document.getElementById("key")?.focus());
+}
 
 function focusPrompt() {
   if (currentStep.value) isUnfolded.value = true;

@@ -1,9 +1,9 @@
 // The drawings of the ring. kvsim makes them, so the page needs neither the hash nor the rule of placement.
 import { type Signal, signal } from "@preact/signals";
+import { ask } from "./connection";
 import type { Run } from "./model/run";
 import { data, run } from "./player";
 import type { Layers } from "./recording";
-import { ask } from "./server";
 
 export const LOADING = Symbol();
 const MAX_CACHED = 300;

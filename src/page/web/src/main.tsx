@@ -15,11 +15,11 @@ import { Prompt } from "./panels/Prompt";
 import { Sliders } from "./panels/Sliders";
 import { Notice, Timeline } from "./panels/Timeline";
 import { Traffic } from "./panels/Traffic";
-import { LastEntry, Transcript } from "./panels/Transcript";
+import { LastEntry, Reply, Transcript } from "./panels/Transcript";
 import { Picture } from "./picture/Picture";
 import { currentStep, data, heading } from "./player";
-import { connect } from "./server";
-import { chapters, isUnfolded, openChapter, openNode, panel } from "./view";
+import { follow } from "./server";
+import { chapters, isUnfolded, openChapter, openNode, panel, showsMore } from "./view";
 import "../../svg/ring/ring.css";
 import "./styles/page.css";
 import "./styles/stage.css";
@@ -47,6 +47,7 @@ function OpenPanel() {
 const Console = () =>
   data.mode === "live" ? (
     <section class="console" aria-label="Prompt">
+      <Reply />
       <Notice />
       <Prompt />
     </section>
@@ -57,8 +58,12 @@ const Stage = () => (
     <LastEntry />
     <Caption />
     <Picture />
-    {data.mode === "live" && !currentStep.value && <Traffic />}
-    {data.mode === "live" && !currentStep.value && <Sliders />}
+    {data.mode === "live" && !currentStep.value && showsMore.value && (
+      <>
+        <Traffic />
+        <Sliders />
+      </>
+    )}
   </section>
 );
 
@@ -101,15 +106,24 @@ const Page = () => (
   </>
 );
 
+/** The second half of a double click would repeat a button's action, reverse it, or hit the next step's button. */
+function ignoreSecondClick(click: MouseEvent) {
+  const isSecond = click.detail > 0 && click.detail % 2 === 0;
+  if (!isSecond || !(click.target as Element).closest("button")) return;
+  click.preventDefault();
+  click.stopPropagation();
+}
+
 const root = document.getElementById("page")!;
 if (data.mode === "findings") {
   document.title = data.command;
   render(<Findings {...data} />, root);
 } else {
   if (chapters.length) openChapter(0);
-  if (data.mode !== "saved") connect();
+  if (data.mode !== "saved") follow();
   if (data.mode === "live") followAddress(data.lessons.length);
   effect(() => void (document.title = heading.value || "kvsim"));
   addEventListener("keydown", onKey);
+  addEventListener("click", ignoreSecondClick, { capture: true });
   render(<Page />, root);
 }

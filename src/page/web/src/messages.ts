@@ -13,11 +13,15 @@ export type ErrorReply = { command?: null, ok: boolean, code: string | null, mes
 
 export type FindingsPage = { command: string, headline: string, columns: Array<Column>, plots: Array<PlotImage>, remarks: Array<string> };
 
-export type Layer = Arcs | Dots | Walk | Moved;
+export type InputOutcome = "present" | "past" | "refused";
+
+export type Layer = Arcs | Dots | Walk | Moved | NoQuorum;
 
 export type ListedLesson = { title: string, group: string };
 
 export type Moved = { panels: Array<Panel> };
+
+export type NoQuorum = { svg: string, count: number, keys: number, is_sample: boolean };
 
 export type OtherRing = { vnodes: number, replicas: number, key?: string };
 
@@ -28,12 +32,12 @@ export type PageData = { "mode": "saved", recordings: Array<Recording>, layers: 
 
 export type Panel = { title: string, subtitle: string, reason: string, strip: string, strip_size: [number, number], dial: string, flow: string, flow_size: [number, number] };
 
-export type PastMoment = { commands: number, virtual_us: number, line?: string };
+export type PastMoment = { commands: number, virtual_us: number, line?: string, is_gesture: boolean, is_lagging: boolean };
 
 export type Preview = { settings: RingSettings, arcs: Arcs, dots: string, walk: Walk | null, copies: Array<[string, number]> };
 
 export type RingSettings = { vnodes: number, replicas: number, read: number, write: number };
 
-export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, solved: Array<number>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, has_only_looked: boolean, client_rate?: number, traffic: Array<TrafficSecond> };
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, can_fill: boolean, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, client_error?: string };
 
 export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

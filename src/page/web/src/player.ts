@@ -5,6 +5,7 @@ import { clamp, countWhile } from "./model/numbers";
 import { MOVE, Pace } from "./model/pace";
 import { type Entry, Run } from "./model/run";
 import { lastOf, type Step, stepsOf } from "./model/steps";
+import { after, hasTravelled, isPlaying, type Move, START } from "./model/viewpoint";
 import type { PageData, Pulse, Recording, Update } from "./recording";
 
 export const data: PageData = JSON.parse(document.getElementById("data")!.textContent!);
@@ -15,15 +16,12 @@ export const RATES = [0.25, 0.5, 1, 2, 4];
 export const pace = signal(new Pace(new Run({ title: "", virtual_us: 0, only_counted: 0, events: [] })));
 export const position = signal(0);
 export const rate = signal(1);
+export const viewpoint = signal(START);
 /** A live page goes on playing at the end: it follows new events. */
-export const playing = signal(false);
-/** True from a seek until playback has reached the end again. */
-export const isRewound = signal(false);
-/** The speed of the live cluster's time. */
-export const speed = signal(0);
+export const playing = computed(() => isPlaying(viewpoint.value));
+export const isRewound = computed(() => hasTravelled(viewpoint.value));
+export const isTimeRunning = computed(() => viewpoint.value.clock === "running");
 export const lastPulse = signal<Pulse>();
-/** The place that the viewer has left to look at the messages of a diagram. */
-export const origin = signal<{ step: number; position: number; isPresent: boolean }>();
 /** The choices that the viewer of a saved file has made. An exercise has one once its solution is shown. */
 export const answers = signal(new Map<Entry, number>());
 /** The kind of step at which the live lesson waits. */
@@ -54,10 +52,10 @@ export const limit = computed(() => {
 });
 export const atEnd = computed(() => position.value >= limit.value);
 /** True while anything moves: the playback, or the live cluster's time. */
-export const moving = computed(() => speed.value > 0 || (playing.value && !atEnd.value));
+export const moving = computed(() => isTimeRunning.value || (playing.value && !atEnd.value));
 /** The latest tick of the live cluster, while its time runs and the page shows its present. */
 export const pulse = computed(() =>
-  speed.value && playing.value && position.value >= pace.value.end ? lastPulse.value : undefined,
+  isTimeRunning.value && playing.value && position.value >= pace.value.end ? lastPulse.value : undefined,
 );
 export const commands = computed(() => run.value.all("command"));
 export const cluster = computed(() => clusterAt(pace.value, index.value, !playing.value));
@@ -79,6 +77,13 @@ export const mentions = (term: string) => textSoFar.value.toLowerCase().includes
 /** A lesson keeps a term out of its pictures until its text has used it. */
 export const mayShow = (term: string) => !currentStep.value || mentions(term);
 
+/** Changes the viewpoint. A move that changes nothing wakes no effect. */
+export function move(move: Move) {
+  const [old, next] = [viewpoint.peek(), after(viewpoint.peek(), move)];
+  const fields = ["mode", "clock", "origin", "awaited"] as const;
+  if (fields.some((field) => next[field] !== old[field])) viewpoint.value = next;
+}
+
 export function load(recording: Recording) {
   batch(() => {
     pace.value = new Pace(new Run(recording));
@@ -90,10 +95,10 @@ export function load(recording: Recording) {
 /** Shows a step of the lesson, and plays its picture from the start or shows it finished. */
 export function openStep(number: number, plays = true) {
   batch(() => {
-    origin.value = undefined;
+    move({ type: "endVisit" });
     stepNumber.value = number;
     position.value = plays ? Math.min(steps.value[number].start, limit.value) : limit.value;
-    playing.value = true;
+    move({ type: "follow" });
   });
 }
 
@@ -113,11 +118,10 @@ export function receive(update: Update) {
   const old = pace.value;
   const next = new Pace(new Run({ ...update, events: [...old.run.events.slice(0, update.keep), ...update.events] }));
   const renamed = update.title !== old.run.recording.title;
-  const keepsUp = followsTime(speed.value || update.speed);
+  const keepsUp = followsTime(isTimeRunning.value || update.speed > 0);
   const wasAtEnd = atEnd.value;
   batch(() => {
     pace.value = next;
-    speed.value = update.speed;
     if (!update.speed) lastPulse.value = undefined;
     lesson.value = update.lesson;
     if (steps.value.length && (renamed || !currentStep.value || progressOf(next) < progressOf(old))) {
@@ -137,13 +141,19 @@ export function receive(update: Update) {
   });
 }
 
-/** Returns true if playback has to keep up with a cluster whose time runs at this speed. */
-const followsTime = (speed: number) => speed > 0 && playing.value && !isRewound.value && limit.value === pace.value.end;
+/** Returns true if playback has to keep up with the cluster's time. */
+const followsTime = (isRunning: boolean) =>
+  isRunning && viewpoint.value.mode === "following" && limit.value === pace.value.end;
 
 export function seek(to: number) {
   batch(() => {
-    playing.value = false;
-    isRewound.value = true;
+    move({ type: "seek" });
+    goTo(to);
+  });
+}
+
+function goTo(to: number) {
+  batch(() => {
     const step = currentStep.value;
     if (step && (to < step.start || to > step.end)) {
       const passed = countWhile(steps.value, ({ end }) => end < to);
@@ -157,30 +167,25 @@ export const seekEvent = (event: Entry) => seek(pace.value.at[event.index]);
 
 export function toEnd() {
   batch(() => {
-    seek(Infinity);
-    playing.value = data.mode === "live";
+    move({ type: data.mode === "live" ? "follow" : "seek" });
+    goTo(Infinity);
   });
 }
 
-effect(() => {
-  if (isRewound.value && playing.value && atEnd.value) isRewound.value = false;
-});
-
 /** Goes to an event only to look at it. On a live page, the next command must not run there. */
 export function visit(event: Entry) {
-  const isPresent = playing.value || atEnd.value;
-  const from = origin.value ?? { step: stepNumber.value, position: position.value, isPresent };
   batch(() => {
+    const from = { step: stepNumber.value, position: position.value };
+    if (data.mode === "live") move({ type: "visit", from, isAtEnd: atEnd.value });
     seekEvent(event);
-    if (data.mode === "live") origin.value = from;
   });
 }
 
 /** Returns to where the viewer was before the visits. */
 export function endVisit() {
-  const from = origin.peek();
+  const from = viewpoint.peek().origin;
   if (!from) return;
-  origin.value = undefined;
+  move({ type: "endVisit" });
   if (!from.isPresent) seek(from.position);
   else if (currentStep.peek()) openStep(from.step, false);
   else toEnd();
@@ -221,7 +226,7 @@ function advance(seconds: number) {
   const catchUp = Math.max(1, (end - position.value) / maxLag);
   const next = Math.min(end, position.value + seconds * rate.value * catchUp);
   if (next === end && data.mode === "saved") seek(end);
-  else if (followsTime(speed.value) && next >= pace.value.slowMotionEnd) position.value = end;
+  else if (followsTime(isTimeRunning.value) && next >= pace.value.slowMotionEnd) position.value = end;
   else position.value = next;
 }
 

@@ -1,7 +1,9 @@
-// The connection to kvsim. A saved file has none.
+// The inputs of a live page, and what follows from kvsim's updates.
 import { batch, computed, effect, signal } from "@preact/signals";
+import { ask, connect, enqueue, post } from "./connection";
 import { clusterAt } from "./model/cluster";
 import { countWhile } from "./model/numbers";
+import type { Awaited } from "./model/viewpoint";
 import {
   atEnd,
   cluster,
@@ -10,12 +12,11 @@ import {
   data,
   endVisit,
   index,
-  isRewound,
   lastPulse,
   lesson,
+  move,
   moving,
   openStep,
-  origin,
   pace,
   playing,
   position,
@@ -23,140 +24,87 @@ import {
   receive,
   run,
   seek,
-  speed,
   stepNumber,
   steps,
   toEnd,
+  viewpoint,
 } from "./player";
-import type { Completion, ErrorReply, OtherRing, PastMoment, Preview, Update } from "./recording";
+import type { Completion, OtherRing, Preview, Update } from "./recording";
 import { chosenKey, replacedScene, draft, openNode, panel, preview, reducedMotion, resetView, side } from "./view";
 
-export const gone = signal(false);
-/** True while kvsim is busy with a long command. */
-export const running = signal(false);
-/** The reason why the server refused the last request. */
-export const refusal = signal("");
 export const controls = signal<Partial<Update>>({});
-/** The step that follows the result of the last input, while kvsim is changing the past. */
-const afterUpdate = signal<() => void>();
 /** The lines that were sent from this page, by keyboard or by mouse. */
 export const history: string[] = [];
 
-/** True if the cluster's time has stopped only because the viewer is elsewhere: in the past, or in a lesson. */
-const isTimeHeld = signal(false);
+/** Passing time would discard the commands that `redo` can bring back. In a lesson, only commands let it pass. */
+const canRun = ({ can_redo, lesson }: Partial<Update>) => !can_redo && !lesson;
 
-export function connect() {
-  // kvsim lets time pass only while a stream is open, so it rests when all its tabs are hidden.
-  let source: EventSource | undefined;
-  const followIfVisible = () => {
-    source?.close();
-    source = document.hidden ? undefined : follow();
-  };
-  document.addEventListener("visibilitychange", followIfVisible);
-  followIfVisible();
-  if (data.mode === "live") controlTime();
-}
+/** The speed that kvsim has, or has been told last. */
+let speed = 0;
 
-function follow(): EventSource {
-  const source = new EventSource(`/updates${location.search}`);
-  let answered = false;
-  source.onopen = () => {
-    answered = true;
-    gone.value = false;
-  };
-  source.onmessage = (message) => {
-    const update: Update = JSON.parse(message.data);
-    batch(() => {
-      if (update.title !== run.value.recording.title) resetView();
-      running.value = false;
-      if (speed.value && !update.speed && (update.can_redo || update.lesson)) runTimeSoon();
-      const followsInput = update.inputs !== controls.value.inputs;
-      controls.value = update;
-      receive(update);
-      if (!followsInput) return;
-      afterUpdate.value?.();
-      afterUpdate.value = undefined;
-    });
-  };
-  source.addEventListener("pulse", (message) => (lastPulse.value = JSON.parse(message.data)));
-  source.addEventListener("running", () => (running.value = true));
-  source.onerror = () => {
-    // Real nodes end the connection after each update, and so does kvsim ui if many tabs are open.
-    gone.value = !answered;
-    answered = false;
-  };
-  return source;
-}
-
-/** The cluster's time runs at the speed of the playback, and waits while the viewer is elsewhere. */
-function controlTime() {
+export function follow() {
+  connect({ onUpdate, onPulse: (pulse) => (lastPulse.value = pulse) });
+  if (data.mode !== "live") return;
   effect(() => {
-    const wanted = playing.value ? rate.value : 0;
-    if (!speed.peek()) return;
-    if (!wanted) runTimeSoon();
-    enqueue("/speed", wanted);
+    // Each of these can be the last thing that held time is waiting for.
+    void [viewpoint.value.clock, viewpoint.value.awaited];
+    if (playing.value && atEnd.value) move({ type: "arrive", canRun: canRun(controls.value) });
   });
   effect(() => {
-    // Passing time would discard the commands that `redo` can bring back.
-    const isBack = playing.value && atEnd.value && !lesson.value && !controls.value.can_redo;
-    if (isTimeHeld.value && isBack) setSpeed(rate.peek());
+    if (reducedMotion.value) move({ type: "stopTime" });
   });
+  // The cluster's time runs at the speed of the playback.
   effect(() => {
-    if (reducedMotion.value) setSpeed(0);
+    const wanted = viewpoint.value.clock === "running" ? rate.value : 0;
+    if (wanted !== speed) enqueue("/speed", (speed = wanted));
   });
 }
 
-/** Lets time run as soon as the page shows the present. In a lesson, only commands let it pass. */
-export function runTimeSoon() {
-  if (!lesson.peek()) isTimeHeld.value = true;
+function onUpdate(update: Update) {
+  batch(() => {
+    if (update.title !== run.value.recording.title) resetView();
+    const isFirst = controls.value.inputs === undefined;
+    const followsInput = update.inputs !== controls.value.inputs;
+    controls.value = update;
+    receive(update);
+    // What kvsim reports needs no telling. But time that is held here may just have been stopped.
+    if (viewpoint.value.clock !== "held") speed = update.speed ? rate.value : 0;
+    move({ type: "report", isRunning: update.speed > 0, canRun: canRun(update) });
+    if (isFirst && reducedMotion.value) move({ type: "stopTime" });
+
+    const { awaited } = viewpoint.value;
+    if (!followsInput || !awaited) return;
+    move({ type: "answer", isRefused: update.outcome === "refused" });
+    finish(awaited, update);
+  });
 }
 
-function setSpeed(wanted: number) {
-  isTimeHeld.value = false;
-  // The viewer may leave the present again before kvsim has confirmed the speed.
-  if (wanted) speed.value = wanted;
-  enqueue("/speed", wanted);
-}
-
-/** Turns the JSON of an error into words. */
-function reasonOf(response: Response, text: string): string {
-  if (!response.headers.get("content-type")?.includes("json")) return `status ${response.status}`;
-  const { problem, hint }: ErrorReply = JSON.parse(text);
-  return hint ? `${problem}; ${hint}` : problem;
-}
-
-async function post(path: string, body?: string): Promise<string | undefined> {
-  try {
-    const request = () => fetch(path + location.search, { method: "POST", body });
-    let response = await request();
-    // A long paste fills kvsim's queue. A refused line was not run, and the later ones must not overtake it.
-    while (path === "/command" && response.status === 503) {
-      await new Promise((resolve) => setTimeout(resolve, 100));
-      response = await request();
-    }
-    const text = await response.text();
-    refusal.value = response.ok ? "" : `kvsim refused the request: ${reasonOf(response, text)}.`;
-    return response.ok ? text : undefined;
-  } catch {
-    gone.value = true;
+/** Shows the result of an input. */
+function finish(awaited: Awaited, { title, outcome }: Update) {
+  switch (awaited.type) {
+    case "step":
+      if (title === awaited.title && steps.value[awaited.number]) openStep(awaited.number);
+      return;
+    case "continue":
+      if (outcome === "present" || (outcome === "past" && !awaited.hasLine)) toEnd();
+      return;
+    case "undo":
+      return toEnd();
+    case "replay":
+      // The next drag may have begun meanwhile.
+      if (draft.value?.vnodes === awaited.vnodes && draft.value.replicas === awaited.replicas)
+        draft.value = preview.value = undefined;
+      replacedScene.value = "movement";
+      toEnd();
+      // The replay lacks commands such as `where`.
+      if (cluster.value.key !== awaited.key) chosenKey.value = awaited.key;
   }
 }
 
-/** Sends a question, and returns the answer. */
-export async function ask<T>(path: string, body: string): Promise<T | undefined> {
-  return JSON.parse((await post(path, body)) || "null") ?? undefined;
-}
-
-/** Keeps inputs in order: a browser may reorder requests that it sends at the same time. */
-let queue: Promise<unknown> = Promise.resolve();
-
-function enqueue(path: string, body?: string | number | PastMoment) {
-  queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
-}
-
-/** The moment that the viewer has stopped at, unless it is the present or only visited. */
-export const past = computed(() => {
-  if (data.mode !== "live" || playing.value || origin.value?.isPresent || afterUpdate.value) return undefined;
+/** The moment on screen, unless it is the present or only visited. */
+const shownMoment = computed(() => {
+  const { origin, awaited } = viewpoint.value;
+  if (data.mode !== "live" || origin?.isPresent || awaited) return undefined;
   const moment = {
     commands: countWhile(commands.value, (command) => command.index <= index.value),
     virtual_us: Math.floor(pace.value.timeAt(position.value)),
@@ -164,6 +112,9 @@ export const past = computed(() => {
   const isPast = moment.commands < commands.value.length || moment.virtual_us < run.value.recording.virtual_us;
   return isPast ? moment : undefined;
 });
+
+/** The moment that the viewer has gone back to on purpose. */
+export const past = computed(() => (viewpoint.value.mode === "rewound" ? shownMoment.value : undefined));
 
 /** The cluster that the next command meets. Playback may still show an earlier one. */
 export const target = computed(() =>
@@ -178,21 +129,32 @@ function prepare(line: string) {
   side.value = draft.value = preview.value = replacedScene.value = undefined;
 }
 
-/** Runs a line at the moment that the page shows. In the past, a change drops everything after it. */
-export function send(line: string) {
+/**
+ * Runs a line in the present, or at the moment that the viewer has gone back to. A change there drops everything
+ * after it. A gesture is a line that the page has written for one click or drag, and one `back` undoes all of it.
+ */
+export function send(line: string, { isGesture = false } = {}) {
   // kvsim is ahead of the reader, and would skip a question that they have not seen.
   if (lesson.value && /^\s*next\s*$/i.test(line)) return nextStep();
   endVisit();
-  if (!past.value) return sendInPresent(line);
+  if (!past.value) return sendInPresent(line, { isGesture });
+  prepare(line);
+  continueHere(line, { isGesture });
+}
+
+/** Causes a fault at the moment on screen, even if that is only slow motion. kvsim drops no command for it. */
+export function strike(line: string) {
+  endVisit();
+  if (past.value || !shownMoment.value) return send(line);
   prepare(line);
   continueHere(line);
 }
 
 /** Runs a line that is meant for the lesson, and not for its cluster. */
-export function sendInPresent(line: string) {
+export function sendInPresent(line: string, { isGesture = false } = {}) {
   prepare(line);
-  if (!afterUpdate.value) toEnd();
-  enqueue("/command", line);
+  if (!viewpoint.value.awaited) toEnd();
+  enqueue(isGesture ? "/gesture" : "/command", line);
 }
 
 /** Goes to the next step. From the last one that kvsim has sent, it skips the task or begins the next lesson. */
@@ -201,38 +163,34 @@ export function nextStep() {
   resetView();
   replacedScene.value = undefined;
   if (steps.value[number]) return openStep(number);
-  if (afterUpdate.value) return;
+  if (viewpoint.value.awaited) return;
   sendInPresent("next");
-  afterUpdate.value = () => run.value.recording.title === title && steps.value[number] && openStep(number);
+  move({ type: "await", awaited: { type: "step", title, number } });
 }
 
-export function continueHere(line?: string) {
-  enqueue("/continue", { ...past.value!, line });
-  afterUpdate.value = () => {
-    if (line === undefined || controls.value.has_only_looked) return toEnd();
-    playing.value = true;
-    isRewound.value = false;
-  };
+export function continueHere(line?: string, { isGesture = false } = {}) {
+  enqueue("/continue", { ...shownMoment.value!, line, is_gesture: isGesture, is_lagging: !past.value });
+  batch(() => {
+    const from = viewpoint.value.mode;
+    // The picture must not run on into what kvsim is about to drop.
+    move({ type: "pause" });
+    move({ type: "await", awaited: { type: "continue", hasLine: line !== undefined, from } });
+  });
 }
 
 export function undo() {
   enqueue("/undo");
-  afterUpdate.value = toEnd;
+  move({ type: "await", awaited: { type: "undo" } });
 }
+
+export const confirm = (agrees: boolean) => enqueue("/confirm", agrees);
 
 /** Runs the `config` line of a slider, which replays the whole session on a new cluster. */
 export function replay(line: string, key = "") {
   const { vnodes, replicas } = draft.value!;
   history.push(line);
-  enqueue("/command", line);
-  afterUpdate.value = () => {
-    // The next drag may have begun meanwhile.
-    if (draft.value?.vnodes === vnodes && draft.value.replicas === replicas) draft.value = preview.value = undefined;
-    replacedScene.value = "movement";
-    toEnd();
-    // The replay lacks commands such as `where`.
-    if (cluster.value.key !== key) chosenKey.value = key;
-  };
+  enqueue("/gesture", line);
+  move({ type: "await", awaited: { type: "replay", vnodes, replicas, key } });
 }
 
 let isPreviewing = false;
@@ -252,15 +210,13 @@ export async function updatePreview(key?: string) {
 
 /** Plays the recording. At its end a step or a saved page begins again, and the sandbox's time runs on. */
 export function togglePlay() {
+  if (!atEnd.value) return move({ type: playing.value ? "pause" : "play" });
   // A pause in the present stays in the present, however long kvsim takes to stop.
-  if (moving.value && atEnd.value) setSpeed(0);
-  else if (moving.value) playing.value = false;
-  else if (atEnd.value && currentStep.value) openStep(stepNumber.value);
-  else {
-    if (atEnd.value && data.mode === "saved") seek(0);
-    else if (atEnd.value) setSpeed(rate.value);
-    playing.value = true;
-  }
+  if (moving.value) return move({ type: "stopTime" });
+  if (currentStep.value) return openStep(stepNumber.value);
+  if (data.mode === "live") return move({ type: "runTime" });
+  seek(0);
+  move({ type: "play" });
 }
 
 /** Downloads the session as a page that plays it without kvsim. */

@@ -23,6 +23,9 @@ export const side = signal<string[]>();
 /** True if a lesson shows its transcript, its timeline and the prompt. */
 export const isUnfolded = signal(false);
 
+/** True once the viewer has asked for all controls of the sandbox. */
+export const showsMore = signal(false);
+
 /** The node that the mouse points at. */
 export const pointed = signal<string>();
 /** The scene that the viewer has put aside to see the ring. */

@@ -1,7 +1,9 @@
 // Runs the real program, and opens its pages in Chromium. KVSIM and CHROMIUM name the two programs.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -56,6 +58,14 @@ export function write(name, text) {
   return join(cwd, name);
 }
 
+export async function freePort() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
+  return port;
+}
+
 /** Starts a server that ends with the test. Returns it and the first address that it prints. */
 export async function serve(t, ...args) {
   const server = spawn(KVSIM, args, { cwd, env, stdio: ["ignore", "pipe", "ignore"] });
@@ -103,6 +113,7 @@ export const node = (page, name) => page.locator(`.node[title^="${name},"]`);
 export const layer = (page, name) =>
   page.getByRole("group", { name, exact: true }).getByRole("img").getAttribute("aria-label");
 
+export const commands = (page) => page.locator(".command code").allTextContents();
 export const timeLine = (page) => page.getByLabel("Position");
 
 export async function openAtEnd(page, url) {
@@ -110,12 +121,13 @@ export async function openAtEnd(page, url) {
   await page.keyboard.press("End");
 }
 
-/** Starts `kvsim ui` on an empty cluster, unless `args` has a script. Returns its process. */
+/** Starts `kvsim ui` on an empty cluster, unless `args` has a script, with all controls. Returns its process. */
 export async function openUi(page, t, ...args) {
   const script = args.some((arg) => arg.endsWith(".kvsim")) ? [] : [write("empty.kvsim", "")];
   const { server, url } = await serve(t, "ui", "--no-open", ...script, ...args);
   await page.goto(url);
   await node(page, "node1").waitFor();
+  await button(page, "More").click();
   await page.getByLabel("Speed").selectOption("4");
   return server;
 }

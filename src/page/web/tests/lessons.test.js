@@ -301,7 +301,7 @@ pageTest("a handout takes a choice without judging it", async (page, t) => {
   await page.goto((await serve(t, "ui", "--no-open", handout)).url);
   await page.locator(".step-text .choice").last().click();
   await shows(page, ".chosen", /That\s+your answer/);
-  assert.equal(await page.locator(".verdict, .right").count(), 0);
+  assert.equal(await page.locator(".verdict, .choice.right").count(), 0);
   await next(page);
 });
 

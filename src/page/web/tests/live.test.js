@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { pathToFileURL } from "node:url";
 import {
   assertAccessible,
   button,
+  commands,
+  freePort,
   node,
   openAtEnd,
   openUi,
@@ -17,8 +17,6 @@ import {
   type,
   write,
 } from "./browser.js";
-
-const commands = (page) => page.locator(".command code").allTextContents();
 
 /** Clicks the button of a command, and waits until the command is among those of the session. */
 async function click(page, line) {
@@ -51,7 +49,7 @@ pageTest("partition, latency, heal and addnode work by mouse", async (page, t) =
   await click(page, "heal");
   await page.locator(".faults").first().waitFor({ state: "detached" });
   await button(page, "Add a node").click();
-  await shows(page, ".caption", "4 nodes share the ring");
+  await shows(page, ".caption", "node4 joins");
 });
 
 pageTest("the prompt completes, remembers and shows errors", async (page, t) => {
@@ -143,9 +141,9 @@ pageTest("a command in the past drops the future, and Undo brings it back", asyn
   assert.ok(await button(page, "Continue from here").isDisabled());
 
   await page.locator(".command .time").nth(1).click();
-  await type(page, "get apple");
+  await type(page, "kill node2; get apple --consistency one");
   await skipTo(page, ".caption", "The read returns red");
-  assert.deepEqual(await commands(page), ["put apple red", "kill node1", "get apple"]);
+  assert.deepEqual((await commands(page)).slice(0, 3), ["put apple red", "kill node1", "kill node2"]);
   await shows(page, ".notice", "dropped 1 later command");
   await button(page, "Undo").click();
   await shows(page, ".clock", end);
@@ -173,14 +171,6 @@ pageTest("seven tabs all work", async (page, t) => {
   }
 });
 
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
-
 pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
   const { server, url } = await serve(t, "node", String(await freePort()), "--ephemeral");
   // The page is open before the node founds a cluster.
@@ -200,13 +190,15 @@ pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
 
 pageTest("the page opens on keys and arcs that can be counted, and its first scenario is a join", async (page, t) => {
   await page.goto((await serve(t, "ui", "--no-open")).url);
-  await shows(page, ".dots", "key10");
+  await shows(page, ".dots", "key 4");
   await page.locator(".arcs circle").first().waitFor();
   assert.equal(await page.locator(".arcs circle").count(), 16);
   assert.doesNotMatch(await page.innerText("body"), /event hash|Stop/);
   await assertAccessible(page);
   await page.locator(".scenarios button").first().click();
-  await shows(page, ".caption h2", /^node5 joins: \d+ of 1,000 keys/);
+  await shows(page, ".caption h2", /^node5 joins: \d+ of 1,005 keys/);
+  assert.equal(await page.locator(".movement svg").count(), 2);
+  assert.doesNotMatch(await page.innerText(".transcript"), /requests? succeeded/);
 });
 
 pageTest("the scenarios stay, and follow their key to its new replicas", async (page, t) => {
@@ -214,10 +206,10 @@ pageTest("the scenarios stay, and follow their key to its new replicas", async (
   await page.getByText("A partition causes a conflict").click();
   await shows(page, ".caption h2", "left is hidden by right");
   await type(page, "addnode node4; addnode node5; removenode node1");
-  await skipTo(page, ".scenarios", /partition node[2-5]/);
+  await skipTo(page, ".caption h2", "node1 leaves");
   await timeLine(page).press("End");
   await page.getByText("A partition causes a conflict").click();
-  await page.locator(".command", { hasText: "put apple right" }).nth(1).waitFor();
+  await shows(page, ".command", "put apple2 right");
   await shows(page, ".caption h2", "left is hidden by right");
 
   await type(page, "kill node2");

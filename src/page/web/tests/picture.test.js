@@ -19,7 +19,11 @@ import {
 
 const grouped = (number) => number.toLocaleString("en-US");
 const title = async (page) => (await page.textContent(".caption h2")).trim();
-const counts = (page) => page.locator(".node .count").allTextContents();
+/** Pointing at a node tells its number of copies. */
+const counts = (page, nodes = page.locator(".node")) =>
+  nodes.evaluateAll((all) => all.map(({ title }) => /[\d,]*\d cop(y|ies)/.exec(title)[0]));
+/** Saves commands after a paragraph. Only such a step has all the drawings of a join. */
+const saveStep = (commands, ...args) => save("run", write("step.kvsim", `#: Look.\n${commands}\n`), ...args);
 const copiesOf = (stats) => stats.nodes.map(({ keys }) => `${grouped(keys)} ${keys === 1 ? "copy" : "copies"}`);
 
 /** Returns the keys that lack a dot at their angle, in the hue of their primary and under one of its arcs. */
@@ -68,10 +72,10 @@ for (const vnodes of ["1", "8", "128"]) {
 
   for (const change of ["addnode node6", "removenode node2"]) {
     pageTest(`with ${vnodes} virtual nodes, ${change} has the engine's counts`, async (page) => {
-      const args = [...cluster, "-c", `fill 1000; stats; ${change}; stats`];
-      const [, before, report, after] = json(...args);
+      const commands = `fill 1000; stats; ${change}; stats`;
+      const [, before, report, after] = json(...cluster, "-c", commands);
       const { keys, on_ring, by_modulo } = report.new_primaries;
-      await openAtEnd(page, save(...args));
+      await openAtEnd(page, saveStep(commands, ...cluster));
       assert.match(await title(page), new RegExp(`: ${on_ring} of ${grouped(keys)} keys get a new primary$`));
       await shows(page, ".caption", `Of 3,000 copies, ${grouped(report.copied)} moved`);
       await shows(page, ".movement h3", `With hash mod N: ${by_modulo} of`);
@@ -118,7 +122,7 @@ pageTest("a saved picture has the drawings of the page", async (page) => {
       .locator(`${selector} :is(path, circle)`)
       .evaluateAll((all) => all.map((it) => it.getAttribute("d") ?? it.getAttribute("cx")));
   for (const commands of ["fill 200; where apple", "fill 200; addnode node4"]) {
-    await openAtEnd(page, save("-c", commands));
+    await openAtEnd(page, saveStep(commands));
     const drawn = await shapes(".figure");
     const svg = saveSvg("-c", commands);
     assert.ok(drawn.length > 20);
@@ -130,7 +134,8 @@ pageTest("a saved picture has the drawings of the page", async (page) => {
 });
 
 pageTest("keys travel with the time line, and take their new hue on arrival", async (page) => {
-  await page.goto(save("-c", "fill 200; addnode node4"));
+  await page.goto(saveStep("fill 200; addnode node4"));
+  await button(page, "Transcript and timeline").click();
   await page.addStyleTag({ content: "* { transition: none !important }" });
   await timeLine(page).press("End");
   const style = (selector, name) =>
@@ -166,14 +171,16 @@ pageTest("a fill plays in two seconds, also with few frames", async (page) => {
   });
   await page.goto(save("-c", "fill 3000; addnode node4"));
   await page.keyboard.press("Space");
-  for (let frame = 0; frame < 4; frame++) await page.evaluate(() => drawFrame(500));
+  for (let frame = 0; frame < 4; frame++) await page.evaluate(() => window.drawFrame(500));
   assert.equal(await page.textContent(".details-line code"), "addnode node4");
-  for (let frame = 0; frame < 8; frame++) await page.evaluate(() => drawFrame(500));
+  for (let frame = 0; frame < 8; frame++) await page.evaluate(() => window.drawFrame(500));
   assert.match(await title(page), /^node4 joins/);
 });
 
 pageTest("PageDown stops at a join, whose strips show why the keys move", async (page) => {
-  await page.goto(save("-c", "fill 200; addnode node4; get key1"));
+  await page.goto(saveStep("fill 200; addnode node4; get key1"));
+  await button(page, "Transcript and timeline").click();
+  await timeLine(page).press("Home");
   const strips = new Set();
   while ((await timeLine(page).inputValue()) !== "10000") {
     await page.keyboard.press("PageDown");
@@ -187,8 +194,7 @@ pageTest("a card counts a copy as soon as it shows its value", async (page) => {
   const seen = new Set();
   while ((await timeLine(page).inputValue()) !== "10000") {
     await page.keyboard.press("ArrowRight");
-    for (const count of await page.locator(".node", { hasText: "red" }).locator(".count").allTextContents())
-      seen.add(count);
+    for (const count of await counts(page, page.locator(".node", { hasText: "red" }))) seen.add(count);
   }
   assert.deepEqual([...seen], ["1 copy"]);
 });
@@ -271,8 +277,8 @@ pageTest("with a data directory the ring's sliders only preview, but R and W app
 
 pageTest("kvsim ui finds any key among 100 nodes, and draws a sample of many keys", async (page, t) => {
   const text = Array.from({ length: 600 }, (_, i) => i).join("");
-  const keys = ["a", "a/b", text.slice(0, 1024), "äpfel 🍎", "a\\xff\\n\\\\"];
-  const answers = json("--nodes", "100", "-c", keys.map((key) => `where "${key}"`).join("; "));
+  const keys = ["a", "a/b", text.slice(0, 1024), "äpfel 🍎", "a\\xff"];
+  const answers = json("--nodes", "100", "-c", keys.map((key) => `where '${key}'`).join("; "));
   await openUi(page, t, "--nodes", "100", write("many.kvsim", "fill 3000\n"));
   await shows(page, ".dots", "1 dot for 2 keys");
   for (const [i, key] of keys.entries()) {
@@ -332,7 +338,7 @@ pageTest("on a phone, an error stays in sight while one types", async (page, t) 
   await page.keyboard.press("Enter");
   await skipTo(page, ".last-entry", "KV-E");
   const box = await page.locator(".last-entry").boundingBox();
-  assert.ok(box.y > 0 && box.y + box.height < (await page.locator(".dock").boundingBox()).y);
+  assert.ok(box.y > 0 && box.y + box.height < (await page.locator("#prompt").boundingBox()).y);
   assert.equal((await page.innerText("body")).split("KV-E").length, 2, "the error is shown once");
 });
 

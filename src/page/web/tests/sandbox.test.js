@@ -1,15 +1,15 @@
 // The sandbox of `kvsim ui`: its traffic, its running time, and looking at its past.
 import assert from "node:assert/strict";
-import { assertAccessible, button, openUi, pageTest, serve, shows, timeLine, type } from "./browser.js";
+import { assertAccessible, button, commands, openUi, pageTest, serve, shows, timeLine, type } from "./browser.js";
 
-const OPENING = ["fill 10", "clients --rate 10 --mix 100/0"];
+const OPENING = ["clients --rate 2 --keys 5"];
 
-const commands = (page) => page.locator(".command code").allTextContents();
 const clock = async (page) => parseFloat(await page.textContent(".clock"));
 const slider = (page) => page.getByRole("slider", { name: "traffic" });
 
 async function openSandbox(page, t, ...args) {
   await page.goto((await serve(t, "ui", "--no-open", ...args)).url);
+  await button(page, "More").click();
   await page.getByLabel("Speed").selectOption("4");
 }
 
@@ -32,7 +32,7 @@ const setHidden = (page, hidden) =>
     document.dispatchEvent(new Event("visibilitychange"));
   }, hidden);
 
-pageTest("the sandbox opens with reads of its ten keys, and shows no advance", async (page, t) => {
+pageTest("the sandbox opens with requests for five keys, and shows no advance", async (page, t) => {
   await openSandbox(page, t);
   await shows(page, ".traffic .goodput", /[1-9]\d*\/s/);
   await shows(page, ".traffic .p99", /\d ms/);
@@ -41,7 +41,7 @@ pageTest("the sandbox opens with reads of its ten keys, and shows no advance", a
   assert.doesNotMatch(await page.textContent(".caption"), /advance/);
   await shows(page, ".transcript .scenarios", "Choose a scenario");
   await type(page, "count");
-  await shows(page, ".answer", /^10 keys/);
+  await shows(page, ".answer", "5 client keys");
 
   await type(page, "advance 2s");
   await shows(page, ".command", "advance 2s");
@@ -72,11 +72,9 @@ pageTest("the slider types clients commands, and a scenario stops the clients", 
   await shows(page, ".caption h2", "The read returns red");
   await page.getByText("A write reaches its replicas").click();
   await settle(page);
-  const scenario = ["put apple red", "get apple"];
   assert.deepEqual((await commands(page)).slice(OPENING.length, -1), [
-    ...["clients stop", "clients --rate 500 --mix 100/0", "clients stop"],
-    ...scenario,
-    ...scenario,
+    ...["clients stop", "clients --rate 500 --keys 5", "clients stop"],
+    ...["put apple red", "get apple", "put apple2 red", "get apple2"],
   ]);
 });
 

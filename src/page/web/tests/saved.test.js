@@ -180,18 +180,19 @@ pageTest("a value is not shown after a write that the recording lacks", async (p
   assert.deepEqual(await values(page), ["old", "old", "old"]);
 });
 
-/** Moves back along the timeline until the text of node1 matches. */
+/** Moves back along the timeline until the text of node1, with that of pointing at it, matches. */
 async function rewindUntil(page, pattern) {
   const end = Number(await timeLine(page).getAttribute("max"));
-  for (let percent = 99; percent > 0 && !pattern.test(await node(page, "node1").textContent()); percent--) {
+  const text = () => node(page, "node1").evaluate((card) => `${card.textContent} ${card.title}`);
+  for (let percent = 99; percent > 0 && !pattern.test(await text()); percent--) {
     await timeLine(page).fill(String(Math.round((end * percent) / 100)));
   }
-  assert.match(await node(page, "node1").textContent(), pattern);
+  assert.match(await text(), pattern);
 }
 
 pageTest("a count that may have changed says when it was made", async (page) => {
   await openAtEnd(page, save("-c", "put a 1; fill 4999 --consistency all"));
-  assert.equal(await node(page, "node1").locator(".count").textContent(), "5,000 copies");
+  assert.match(await node(page, "node1").getAttribute("title"), /, 5,000 copies,/);
   await rewindUntil(page, /\d+ copies at 0\.\d\d s/);
 });
 
@@ -343,7 +344,7 @@ pageTest("the figures are those of --format json", async (page) => {
   const answers = json(...args);
   const stats = answers.at(-1);
   await openAtEnd(page, save(...args));
-  await shows(page, ".clock", (answers.find(({ command }) => command === "advance").virtual_us / 1e6).toFixed(6));
+  await shows(page, ".clock", (answers.find(({ command }) => command === "advance").virtual_us / 1e6).toFixed(3));
   // The preload comes before the run, so the timeline leaves it out.
   const ok = stats.operations.ok - answers.find(({ preloaded }) => preloaded).preloaded;
   await shows(page, ".totals", new RegExp(`: ${ok} ok, ${stats.operations.failed} failed$`));

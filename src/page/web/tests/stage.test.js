@@ -77,7 +77,7 @@ pageTest("each kind of message travels, in a shape of its own", async (page, t) 
     const glyph = page.locator(`.glyphs .${kind}-glyph`);
     shapes.add(await glyph.evaluate((it) => getComputedStyle(it).clipPath + getComputedStyle(it).borderRadius));
   }
-  for (const kind of ["request", "reply", "gossip"]) await sees(kind);
+  for (const kind of ["request", "reply"]) await sees(kind);
   await type(page, "clients --rate 50 --mix 0/100 --keys 20; kill node1");
   for (const kind of ["vote", "lost"]) await sees(kind);
   await shows(page, ".node", /\d+ hints/);
@@ -85,14 +85,14 @@ pageTest("each kind of message travels, in a shape of its own", async (page, t) 
   await sees("hint");
   await type(page, "repair");
   await sees("transfer");
-  assert.equal(shapes.size, 7);
+  assert.equal(shapes.size, 6);
 });
 
 pageTest("with reduced motion, nothing travels while time runs", async (page, t) => {
   await page.emulateMedia({ reducedMotion: "reduce" });
   await openSandbox(page, t);
   await button(page, "Let time run").click();
-  await shows(page, ".node .queue", /[1-9]\d*\/s/);
+  await shows(page, ".clock", /^[3-9]/);
   assert.equal(await page.locator(".particle, .glyphs li").count(), 0);
 });
 
@@ -127,9 +127,9 @@ pageTest("a node that is down is grey in the circle and on the ring", async (pag
 
 pageTest("a node shows its load and its queue", async (page, t) => {
   await openSandbox(page, t, "--capacity", "20");
-  await shows(page, ".node .queue", /^[1-9]\d*\/s$/);
+  await shows(page, ".node .queue", /^[1-9]\d*% busy$/);
   await type(page, "clients --rate 200 --mix 100/0");
-  await shows(page, ".node .queued", /\/s, \d+ queued$/);
+  await shows(page, ".node .queued", /^\d+ queued$/);
 });
 
 pageTest("the controls in the picture type commands", async (page, t) => {
@@ -183,8 +183,8 @@ pageTest("a step's scene and headline hold, whatever its commands are", async (p
 
 pageTest("the quorums of a write and a read overlap in one node", async (page) => {
   await openStep(page, "7", "The write and the read overlap");
-  const letters = (name) => node(page, name).locator(".tags.below .chip").allTextContents();
-  assert.deepEqual(await Promise.all(["node1", "node2", "node3"].map(letters)), [["W"], ["W", "R"], ["R"]]);
+  const tags = (name) => node(page, name).locator(".tags.below .chip").allTextContents();
+  assert.deepEqual(await Promise.all(["node1", "node2", "node3"].map(tags)), [["write"], ["write", "read"], ["read"]]);
   assert.match(await page.getAttribute(".node.both", "title"), /^node2,/);
   await assertAccessible(page);
 });

@@ -148,8 +148,8 @@ pub struct Movement {
 }
 
 impl Movement {
-    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` if
-    /// there are at most [`MAX_NAMED_KEYS`] keys.
+    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` if it
+    /// adds the first node or removes the last.
     pub(crate) fn new(
         tracker: &MoveTracker,
         report: &RingChangeReport,
@@ -157,8 +157,7 @@ impl Movement {
         replicas: u8,
     ) -> Option<Movement> {
         let primaries = tracker.primaries.clone();
-        let key_count: u64 = primaries.on_ring.values().sum();
-        if key_count <= MAX_NAMED_KEYS as u64 {
+        if tracker.rings().iter().any(|members| members.is_empty()) {
             return None;
         }
 
@@ -183,6 +182,11 @@ impl Movement {
             dots,
             zeros: sample.zeros,
         })
+    }
+
+    /// Returns true if there are too few keys for percentages.
+    pub fn has_few_keys(&self) -> bool {
+        self.primaries.on_ring.values().sum::<u64>() <= MAX_NAMED_KEYS as u64
     }
 }
 

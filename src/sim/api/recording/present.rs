@@ -18,7 +18,8 @@ pub struct Pulse {
     /// Up to [`Pulse::MAX_MESSAGES`] of those that have arrived or were lost, in order of time. A
     /// frequent kind of message cannot crowd out a rare one.
     pub messages: Vec<PulseMessage>,
-    /// The requests that each running node has handled in the last second, as `nodes` shows them.
+    /// The percentage of the last second in which each running node was busy. Empty unless nodes
+    /// have a capacity.
     pub loads: BTreeMap<NodeName, u64>,
     /// The number of requests that wait at each running node. Empty unless nodes have a capacity.
     pub queues: BTreeMap<NodeName, usize>,
@@ -44,6 +45,12 @@ pub struct PulseMessage {
     /// A message to a dead node is `dropped`.
     #[cfg_attr(test, ts(type = "'delivered' | 'dropped' | 'cut'"))]
     pub fate: &'static str,
+    /// The token of the key, if the message belongs to a request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The primary of that key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary: Option<NodeName>,
 }
 
 /// The requests of simulated clients that have ended within one second.

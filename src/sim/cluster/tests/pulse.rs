@@ -41,6 +41,13 @@ fn old_session_shows_every_gentle_request() {
     assert_eq!(count(&pulses, "request") as u64, cluster.world.clients.counts.issued - issued);
     assert!(count(&pulses, "response") > 20);
     assert!(count(&pulses, "gossip") > 0);
+    for message in pulses.iter().flat_map(|pulse| &pulse.messages) {
+        match message.what {
+            "request" | "response" => assert!(message.primary.is_some(), "{message:?}"),
+            "gossip" => assert!(message.token.is_none(), "{message:?}"),
+            _ => {}
+        }
+    }
 }
 
 #[test]
@@ -57,8 +64,8 @@ fn heavy_traffic_leaves_room_for_an_election() {
     let to_dead: Vec<_> = messages.filter(|sent| sent.to.as_deref() == Some("node1")).collect();
     assert!(!to_dead.is_empty() && to_dead.iter().all(|message| message.fate == "dropped"));
 
-    let loads = &pulses.last().unwrap().loads;
-    assert!(!loads.contains_key("node1") && loads["node2"] > 1_000, "{loads:?}");
+    // Without a capacity, no node is ever busy.
+    assert!(pulses.iter().all(|pulse| pulse.loads.is_empty()));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, KeyChange, NodeId, Version, escape};
+use kvsim_core::types::{Key, KeyChange, NodeId, Token, Version, escape};
 
 use super::tape::{GroupId, Pool};
 use super::{Allowance, Recorder, key_text};
@@ -50,7 +50,7 @@ impl Recorder {
         let request = &client.request;
         let key = &request.key;
         if let Some(pulse) = &mut self.pulse {
-            pulse.on_request(op, client.coordinator);
+            pulse.on_request(op, client.coordinator, key.token());
         }
 
         // Background operations are not counted when they end. A simulated client counts a request
@@ -123,7 +123,7 @@ impl Recorder {
         if let Some(pulse) = &mut self.pulse
             && !world.hosts.is_down(client.coordinator)
         {
-            pulse.on_reply(op, client.coordinator, answer.is_ok());
+            pulse.on_reply(op, client.coordinator, client.request.key.token(), answer.is_ok());
         }
 
         self.on_end(world, op, answer);
@@ -135,9 +135,9 @@ impl Recorder {
     }
 
     /// Notes that `node` has refused the request of a simulated client at once.
-    pub fn on_refusal(&mut self, node: NodeId) {
+    pub fn on_refusal(&mut self, node: NodeId, token: Option<Token>) {
         if let Some(pulse) = &mut self.pulse {
-            pulse.on_refusal(node);
+            pulse.on_refusal(node, token);
         }
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::Envelope;
-use kvsim_core::types::{NodeId, scatter};
+use kvsim_core::types::{NodeId, Token, scatter};
 
 use super::operation_of;
 use crate::api::recording::{Pulse, PulseMessage};
@@ -19,6 +19,8 @@ pub(super) struct PulseSampler {
     offered: u64,
     /// The candidates, by the kind and the fate of the message.
     kinds: BTreeMap<(&'static str, &'static str), BTreeMap<Priority, Candidate>>,
+    /// The token of the key of each recent operation. Its messages may come in later pulses.
+    tokens: BTreeMap<u64, Token>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -35,6 +37,7 @@ struct Candidate {
     to: Option<NodeId>,
     what: &'static str,
     fate: &'static str,
+    token: Option<Token>,
 }
 
 impl PulseSampler {
@@ -44,27 +47,34 @@ impl PulseSampler {
             return;
         }
         let (from, to) = (Some(envelope.from), Some(envelope.to));
-        let message = Candidate { from, to, what: envelope.name(), fate };
-        self.offer(operation_of(envelope).unwrap_or(number), message);
+        let op = operation_of(envelope);
+        let token = op.and_then(|op| self.tokens.get(&op).copied());
+        self.offer(
+            op.unwrap_or(number),
+            Candidate { from, to, what: envelope.name(), fate, token },
+        );
     }
 
     /// Offers the request of a client.
-    pub fn on_request(&mut self, op: u64, node: NodeId) {
-        self.offer(op, Candidate { from: None, to: Some(node), what: "request", fate: DELIVERED });
+    pub fn on_request(&mut self, op: u64, node: NodeId, token: Token) {
+        self.tokens.insert(op, token);
+        if self.tokens.len() > MAX_OPERATIONS {
+            self.tokens.pop_first();
+        }
+        self.offer(op, Candidate::request(node, Some(token)));
     }
 
     /// Offers the reply to a client.
-    pub fn on_reply(&mut self, op: u64, node: NodeId, is_ok: bool) {
-        let what = if is_ok { "response" } else { "error" };
-        self.offer(op, Candidate { from: Some(node), to: None, what, fate: DELIVERED });
+    pub fn on_reply(&mut self, op: u64, node: NodeId, token: Token, is_ok: bool) {
+        self.offer(op, Candidate::reply(node, Some(token), is_ok));
     }
 
     /// Offers a request that was refused before it became an operation, and its error.
-    pub fn on_refusal(&mut self, node: NodeId) {
+    pub fn on_refusal(&mut self, node: NodeId, token: Option<Token>) {
         let id = self.offered;
         let is_ok = false;
-        self.on_request(id, node);
-        self.on_reply(id, node, is_ok);
+        self.offer(id, Candidate::request(node, token));
+        self.offer(id, Candidate::reply(node, token, is_ok));
     }
 
     fn offer(&mut self, id: u64, message: Candidate) {
@@ -79,29 +89,49 @@ impl PulseSampler {
         }
     }
 
-    pub fn finish(self, world: &World) -> Pulse {
+    /// Returns the pulse, and begins the next one.
+    pub fn finish(&mut self, world: &World) -> Pulse {
+        let kinds = std::mem::take(&mut self.kinds);
         // In turn 0 each kind gives its best candidate, in turn 1 its second best, and so on.
         let mut chosen: Vec<_> =
-            self.kinds.into_values().flat_map(|kind| kind.into_iter().enumerate()).collect();
+            kinds.into_values().flat_map(|kind| kind.into_iter().enumerate()).collect();
         chosen.sort_by_key(|(turn, (priority, _))| (*turn, *priority));
         chosen.truncate(Pulse::MAX_MESSAGES);
         chosen.sort_by_key(|(_, (priority, _))| priority.sequence);
 
         let name_of = |node| world.hosts.shared_name(node);
         let mut pulse = Pulse { virtual_us: world.now, ..Pulse::default() };
-        for (_, (_, Candidate { from, to, what, fate })) in chosen {
-            let (from, to) = (from.map(name_of), to.map(name_of));
-            pulse.messages.push(PulseMessage { from, to, what, fate });
+        for (_, (_, Candidate { from, to, what, fate, token })) in chosen {
+            let primary_of = |token| world.topology.replicas(token).as_slice().first().copied();
+            pulse.messages.push(PulseMessage {
+                from: from.map(name_of),
+                to: to.map(name_of),
+                what,
+                fate,
+                token: token.map(|token| format!("{:016x}", token.0)),
+                primary: token.and_then(primary_of).map(name_of),
+            });
         }
         for &node in world.hosts.ids() {
-            let Some(load) = world.recent_load(node) else { continue };
-            pulse.loads.insert(name_of(node), load.requests);
-            if let Some(queue) = load.queue {
-                pulse.queues.insert(name_of(node), queue.length);
-            }
+            let Some(queue) = world.recent_load(node).and_then(|load| load.queue) else { continue };
+            pulse.loads.insert(name_of(node), (100.0 * queue.utilisation).round() as u64);
+            pulse.queues.insert(name_of(node), queue.length);
         }
         pulse
     }
 }
 
+impl Candidate {
+    fn request(node: NodeId, token: Option<Token>) -> Candidate {
+        Candidate { from: None, to: Some(node), what: "request", fate: DELIVERED, token }
+    }
+
+    fn reply(node: NodeId, token: Option<Token>, is_ok: bool) -> Candidate {
+        let what = if is_ok { "response" } else { "error" };
+        Candidate { from: Some(node), to: None, what, fate: DELIVERED, token }
+    }
+}
+
+/// The messages of an operation that began before so many others are drawn without their key.
+const MAX_OPERATIONS: usize = 4_096;
 const DELIVERED: &str = "delivered";

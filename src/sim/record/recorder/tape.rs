@@ -434,9 +434,9 @@ const RECENT_OPERATIONS: usize = 2_048;
 const INITIAL_GROUP_CAPACITY: usize = 18;
 const MAX_GROUP_EVENTS: usize = 120;
 const MAX_SPANS: usize = 320;
-/// The share of the events in a saved page of 1 MB. The rest goes to the page's code (240 KB), the
+/// The share of the events in a saved page of 1 MB. The rest goes to the page's code (250 KB), the
 /// counts (30 KB) and a transcript.
-const BUDGET_BYTES: usize = 700_000;
+const BUDGET_BYTES: usize = 685_000;
 /// The usual size of a typed operation with its command and answer.
 const TYPED_OPERATION_BYTES: usize = 2_500;
 

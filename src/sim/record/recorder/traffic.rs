@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use kvsim_core::types::{Duration, Time};
 
-use crate::api::OperationKind;
 use crate::api::recording::TrafficSecond;
 use crate::api::stats::{OpStats, OpStatus};
+use crate::api::{Error, OperationKind};
 use crate::bounded::push_bounded;
 
 #[derive(Debug, Default)]
@@ -16,6 +16,8 @@ pub(crate) struct Traffic {
     /// The requests of the latest such second, whose number is `open_number`.
     open: OpStats,
     open_number: u64,
+    /// The error of the last request that failed.
+    pub last_error: Option<Error>,
 }
 
 impl Traffic {

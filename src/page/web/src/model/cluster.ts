@@ -32,7 +32,7 @@ export interface Cluster {
   start?: Entry<"start">;
   /** The latest featured event or mark, other than an answer. */
   latest?: Entry;
-  /** The latest stale read or failure of the command. A hidden write stays until the next write or fault. */
+  /** The latest stale read, hidden write or failure of the command. */
   problem?: Entry<"mark">;
   /** The key that the session dealt with last. */
   key?: Text;
@@ -183,7 +183,7 @@ function follow(run: Run, cluster: Cluster, event: Entry) {
     const end = cluster.start && run.operations.get(cluster.start.op)!.end;
     if (end && end.index < event.index) cluster.start = undefined;
     cluster.asked = /^leader$/i.test(event.text) ? "leader" : undefined;
-    if (!hidesWrite(cluster.problem)) cluster.problem = undefined;
+    cluster.problem = undefined;
   } else if (event.type === "focus") {
     cluster.key = event.key ?? cluster.key;
     cluster.asked = event.key === undefined ? "ring" : "key";

@@ -1,6 +1,6 @@
 // Events as sentences.
 import type { Entry, Message, Operation, Run } from "./run";
-import { shorten } from "./text";
+import { keyLabel, shorten } from "./text";
 
 export const MARKS: Record<Entry<"mark">["kind"], { name: string; symbol: string }> = {
   fault: { name: "fault", symbol: "▲" },
@@ -32,7 +32,7 @@ export const verbOf = ({ what, value }: Entry<"start">) => (what === "put" && va
 export function operationName(start: Entry<"start">): string {
   const { what, key, value } = start;
   if (what === "commit") return what;
-  return `${verbOf(start)} ${shorten(key, 24)}${value === undefined ? "" : ` = ${shorten(value, 24)}`}`;
+  return `${verbOf(start)} ${keyLabel(key, 24)}${value === undefined ? "" : ` = ${shorten(value, 24)}`}`;
 }
 
 export function messageName(run: Run, message: Message): string {
@@ -79,7 +79,7 @@ export function describe(run: Run, event: Entry): string {
       const cause = event.cause === "put" ? "" : ` (${event.cause})`;
       if (run.isRecord(event.key))
         return event.value ? `${event.node} stores the record as ${event.value}.` : `${event.node} deletes the record.`;
-      if (event.intent) return `${event.node} stores an intent beside the old value of ${shorten(event.key, 24)}.`;
+      if (event.intent) return `${event.node} stores an intent beside the old value of ${keyLabel(event.key, 24)}.`;
       if (!after) return `${event.node} no longer holds ${event.key}${cause}.`;
       if (!before || before.text === after.text) return `${event.node} stores “${after.text}”${cause}.`;
       return `${event.node} overwrites “${before.text}” with “${after.text}”${cause}.`;

@@ -142,7 +142,11 @@ function quota() {
 
 /** Chooses the text of the session and, for each command, its first marks and operations with their effects. */
 function chooseFeatured(run: Run): Set<Entry> {
-  const featured = new Set<Entry>(run.all("command", "answer", "say", "question", "exercise", "focus", "moved"));
+  const featured = new Set<Entry>(run.all("command", "answer", "say", "question", "exercise", "focus"));
+  // A lesson that never draws a join or a removal should not wait for one.
+  const scenes = run.all("scene");
+  if (!scenes.length || scenes.some(({ name }) => name === "movement"))
+    for (const event of run.all("moved")) featured.add(event);
   // src/page/layers.rs saves the walks of as many requests and marks.
   let allow = quota();
   const isTyped = (mark: Entry<"mark">) => run.operationsOf(mark)[0]?.start.sample === false;

@@ -1,14 +1,15 @@
 // Commands by mouse.
 import { computed, useSignal } from "@preact/signals";
+import { gone } from "../connection";
 import { layer, LOADING } from "../layers";
 import { isDown } from "../model/cluster";
 import { quoted } from "../model/text";
 import { isAtExercise, isOffered, spelledOut } from "../offers";
 import { cluster, data, lesson, run } from "../player";
-import { controls, gone, send, target } from "../server";
+import { controls, send, target } from "../server";
 import { focus, loaded } from "../scene";
-import { stable } from "../view";
-import { CommandButton, words } from "./parts";
+import { showsMore, stable } from "../view";
+import { CommandButton } from "./parts";
 import { Sliders } from "./Sliders";
 
 const LATENCIES_MS = [1, 10, 50, 200, 1000];
@@ -24,10 +25,10 @@ export const isUntouched = computed(() => {
   return !run.value.all("figures").some(({ keys }) => keys > 0);
 });
 
-/** The replicas of apple in the ring that the next command meets. */
+/** The replicas of the next scenario's key in the ring that the next command meets. */
 const holders = loaded(() => {
   const { ring } = target.value;
-  const walk = ring && layer("walk", ring.id, "apple");
+  const walk = ring && layer("walk", ring.id, controls.value.free_key ?? "apple");
   return walk === LOADING ? walk : walk?.replicas.map(([name]) => name).sort();
 });
 
@@ -38,15 +39,17 @@ export function Scenarios() {
   // Another fault would change the outcome that a title promises.
   const { nodes, network } = cluster.value;
   const hasFault = nodes.some((node) => isDown(node) || node.state === "paused") || !!network?.partitions.length;
+  // A scenario overwrites none of the user's keys.
+  const { free_key: key, can_fill } = controls.value;
   const scenarios = {
-    "A node joins, and keys move": `fill 1000; addnode ${unusedName()}`,
-    "A write reaches its replicas": "put apple red; get apple",
+    "A node joins, and keys move": `${can_fill ? "fill 1000; " : ""}addnode ${unusedName()}`,
+    "A write reaches its replicas": `put ${key} red; get ${key}`,
     ...(spare && {
-      "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
-      "A partition causes a conflict": `partition ${first}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
+      "A node dies and comes back": `kill ${first}; put ${key} red; restart ${first}; advance 5s`,
+      "A partition causes a conflict": `partition ${first}; put ${key} left --via ${first} --consistency one; put ${key} right --via ${second} --consistency one; heal; get ${key} --consistency all`,
     }),
   };
-  // The reads of clients would repair the replicas that a scenario leaves behind.
+  // The failures of the clients would mix with those that a scenario shows.
   const stop = target.value.areClientsRunning ? "clients stop; " : "";
   return (
     <div class="scenarios" role="group" aria-label="Scenarios">
@@ -54,10 +57,10 @@ export function Scenarios() {
       {Object.entries(scenarios).map(([title, line]) => (
         <button
           disabled={gone.value || hasFault}
-          title={hasFault ? "A scenario needs all nodes up and connected" : stop + line}
-          onClick={() => send(stop + line)}
+          title={hasFault ? "A scenario needs all nodes up and connected" : undefined}
+          onClick={() => send(stop + line, { isGesture: true })}
         >
-          <b>{title}</b> <code>{words(stop + line)}</code>
+          {title}
         </button>
       ))}
     </div>
@@ -83,12 +86,17 @@ function isPossible(line: string): boolean {
   return command !== "addnode";
 }
 
-/** Returns the commands that need only one click. */
-function commandLines(): string[] {
+/** Returns a write of a new value to the key in focus, and a read of it. */
+export function requests(): string[] {
   // The text of a long key is cut.
   const key = focus.value && !focus.value.key.endsWith("..") ? focus.value.key : "apple";
   const nextValue = `v${(run.value.keys.get(key)?.values.size ?? 0) + 1}`;
-  const lines = [`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s"];
+  return [`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`];
+}
+
+/** Returns the commands that need only one click. */
+function commandLines(): string[] {
+  const lines = [...requests(), "advance 1s"];
   // An exercise leaves room for these, and a student should not have to find them in a node's panel.
   if (controls.value.allowed) {
     for (const node of cluster.value.nodes)
@@ -105,24 +113,28 @@ export function Actions() {
   const latency = useSignal(false);
   const buttons = (lines: string[]) =>
     lines.map((line) => <CommandButton key={line} line={line} disabled={!isPossible(line)} />);
+  const hasCommands = !!lesson.value || showsMore.value;
+  const hasScenarios = !lesson.value && !isUntouched.value && !controls.value.data_dir;
+  if (!hasCommands && !hasScenarios) return null;
   return (
     <section class="actions" aria-label="Commands">
-      <div class="buttons">
-        {buttons(commandLines())}
-        {isGeneric("latency") && (
-          <button class="send" aria-expanded={latency.value} onClick={() => (latency.value = !latency.value)}>
-            latency…
-          </button>
-        )}
-        {!controls.value.allowed && <CommandButton line="heal" />}
-      </div>
+      {hasCommands && (
+        <div class="buttons">
+          {buttons(commandLines())}
+          {isGeneric("latency") && (
+            <button class="send" aria-expanded={latency.value} onClick={() => (latency.value = !latency.value)}>
+              latency…
+            </button>
+          )}
+        </div>
+      )}
       {latency.value && (
         <div class="buttons options" onClick={() => (latency.value = false)}>
           {buttons(LATENCIES_MS.map((ms) => `latency ${ms}ms`))}
         </div>
       )}
       {isAtExercise.value && <Sliders />}
-      {!lesson.value && !isUntouched.value && !controls.value.keeps_data && <Scenarios />}
+      {hasScenarios && <Scenarios />}
     </section>
   );
 }

@@ -66,12 +66,8 @@ function Aligned({ lines }: { lines: string[] }) {
       </>
     );
   return (
-    <pre
-      class={classes({ aligned: true, drawing: isDrawing })}
-      style={{ "--columns": widthOf(lines) }}
-      tabIndex={isWide ? 0 : undefined}
-    >
-      {lines.join("\n")}
+    <pre class="aligned" style={{ "--columns": widthOf(lines) }} tabIndex={isWide ? 0 : undefined}>
+      {words(lines.join("\n"))}
     </pre>
   );
 }

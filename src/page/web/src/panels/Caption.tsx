@@ -1,18 +1,20 @@
 // The lines above the picture: its title, the command, the latest event, and the quorum of a request.
+import { gone } from "../connection";
+import { failures, hasHealed, lastFailure, noQuorum } from "../failures";
 import { describe, operationName, outcome } from "../model/describe";
 import { acknowledgements, type Entry, isRefused, type Operation, roundTrips } from "../model/run";
 import { shownCommands } from "../model/steps";
-import { counted, shorten, shortTimestamp } from "../model/text";
-import { cluster, currentStep, data, index, isStepOpen, mayShow, mentions, playing, run } from "../player";
+import { counted, cut, keyLabel, number, shortTimestamp } from "../model/text";
+import { atEnd, cluster, currentStep, data, index, isStepOpen, mayShow, mentions, playing, run } from "../player";
 import { arcs, batch, focus, givenScene, movement, operation as request, scene, titleMark } from "../scene";
 import type { SceneName } from "../recording";
-import { controls, gone, sendInPresent } from "../server";
+import { controls, sendInPresent } from "../server";
 import { chosenKey, draft, openNode, panel, replacedScene, resetView } from "../view";
 import { isExplained } from "../picture/Wires";
 import { isUntouched } from "./Actions";
-import { classes, WhyButton, words } from "./parts";
+import { classes, commandWords, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
-import { status, title } from "./title";
+import { showsFailures, status, title } from "./title";
 
 /** A longer command would push the picture away. */
 const MAX_COMMAND = 120;
@@ -32,7 +34,8 @@ function shownOperation(): Operation | undefined {
 
 export function Caption() {
   const { problem } = cluster.value;
-  const operation = shownOperation();
+  const shown = shownOperation();
+  const operation = !chosenKey.value || shown?.start.key === chosenKey.value ? shown : undefined;
   // The headline is about the step's own scene.
   const headline = scene.value === givenScene.value ? currentStep.value?.scene?.headline : undefined;
   // Below a goal, the result of an earlier step would seem to be the student's.
@@ -40,29 +43,48 @@ export function Caption() {
   const awaitsMove = paragraph?.type === "exercise" && (cluster.value.command?.index ?? 0) < paragraph.index;
   const text = !headline ? title() : !awaitsMove && status();
   const isExplicable = titleMark.value || (problem?.kind === "failed" && !openNode.value);
+  const mark = showsFailures.value ? lastFailure.value : isExplicable ? problem : undefined;
   const line = text && text !== headline && (
-    <span class={classes({ status: true, wrong: titleMark.value })}>
-      {text} {problem && isExplicable && <WhyButton mark={problem} />}
+    <span class={classes({ status: true, wrong: showsFailures.value || titleMark.value })}>
+      {words(text)} {mark && <WhyButton mark={mark} />}
     </span>
   );
   return (
     <div class="caption">
       <div aria-live={playing.value ? "off" : "polite"}>
         <h2 title={focus.value && `hash ${focus.value.hash}`}>{headline ?? line}</h2>
-        {headline && <p>{line}</p>}
-        <p class="details-line">{draft.value ? <DraftCommand /> : <Details />}</p>
+        <p class="details-line">
+          {headline && line} {draft.value ? <DraftCommand /> : <Details />}
+        </p>
       </div>
-      {operation && <Quorum operation={operation} />}
+      {operation && !showsFailures.value && <Quorum operation={operation} />}
     </div>
+  );
+}
+
+/** Says why the clients' requests fail. */
+function Failures() {
+  const { count = 0, keys = 0, is_sample } = noQuorum.value ?? {};
+  const share = is_sample
+    ? `About ${Math.round((100 * count) / keys)}% of the keys`
+    : `${number(count)} of ${counted(keys, "key")}`;
+  return (
+    <>
+      {count > 0 && `${share} ${count === 1 ? "has" : "have"} no quorum. `}
+      {hasHealed.value && !count ? "A fault has ended since." : `The last error: ${failures.value?.error}.`}
+    </>
   );
 }
 
 function Details() {
   const { command, latest } = cluster.value;
+  if (showsFailures.value) return <Failures />;
   if (movement.value) {
+    const [{ subtitle, flow }] = movement.value.panels;
+    // Beside two rings that count primaries, a count of copies would seem to contradict them.
     return (
       <>
-        {movement.value.panels[0].subtitle} <SceneLink />
+        {(currentStep.value || !flow) && subtitle} <SceneLink />
       </>
     );
   }
@@ -70,7 +92,7 @@ function Details() {
   if (scene.value === "inside" && openNode.value)
     return (
       <>
-        {command && <code>{words(shorten(command.text, MAX_COMMAND))}</code>}{" "}
+        {command && <code>{commandWords(cut(command.text, MAX_COMMAND))}</code>}{" "}
         <button class="link" onClick={resetView}>
           Close {openNode.value}
         </button>
@@ -79,12 +101,12 @@ function Details() {
   if (isUntouched.value) return <Welcome />;
   // The title and the transcript have said what went wrong.
   const isEcho = latest?.type === "mark" && latest.text.split(" ")[0] === command?.text.split(" ")[0];
-  const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem && !isEcho && isIntroduced(latest);
+  const isNews = latest && latest !== cluster.value.problem && !isEcho && !isOver(latest) && isIntroduced(latest);
   // A lesson's commands with hidden output only set the stage.
   const isShown = command && (!currentStep.value || shownCommands(run.value.events).includes(command));
   return (
     <>
-      {isShown && <code>{words(shorten(command.text, MAX_COMMAND))}</code>}{" "}
+      {isShown && <code>{commandWords(cut(command.text, MAX_COMMAND))}</code>}{" "}
       <span>{isNews && describe(run.value, latest)}</span>
       {isShown && !request.value && hasFailed(command) && <b class="wrong">This command has failed.</b>}
       {writeTimestamp()}
@@ -117,6 +139,12 @@ function Welcome() {
 function hasFailed(command: Entry<"command">): boolean {
   const next = run.value.all("command", "answer").find((event) => event.index > command.index);
   return next?.type === "answer" && !next.ok && next.index <= index.value;
+}
+
+/** Returns true if the sentence of an event no longer describes the picture. */
+function isOver(event: Entry): boolean {
+  if (event.type === "mark") return event.kind === "ring" && !cluster.value.ring?.next;
+  return event.type === "end" || atEnd.value;
 }
 
 function isIntroduced(event: Entry): boolean {
@@ -203,7 +231,7 @@ function Quorum({ operation }: { operation: Operation }) {
       </strong>
       <span class="outcome">
         {start.sample && `${start.what} `}
-        {!start.sample && batch.value && `${shorten(start.key, 8)}: `}
+        {!start.sample && batch.value && `${keyLabel(start.key, 8)}: `}
         {ended ? outcome(run.value, operation) : "waiting"}
       </span>
       <span class="cells">

@@ -4,8 +4,8 @@ import { hidesWrite } from "../model/cluster";
 import { describe, MARKS, messageName, operationName, outcome } from "../model/describe";
 import { diagramOf, operationsBehind, operationsNear } from "../model/diagram";
 import type { Entry } from "../model/run";
-import { counted, seconds, timestamp } from "../model/text";
-import { index, playing, run, visit } from "../player";
+import { counted, keyLabel, seconds, timestamp } from "../model/text";
+import { data, index, isRewound, move, run, visit } from "../player";
 import { focus, hueOf } from "../scene";
 import { Badge, Chip, classes, MarkSymbol, Panel, useFollow } from "./parts";
 
@@ -22,16 +22,17 @@ export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
   const list = useFollow([current?.index, op, mark]);
   const replay = () => {
     visit(rows[0]);
-    playing.value = true;
+    move({ type: "play" });
   };
   return (
     <Panel
       title={
         mark
-          ? `The ${MARKS[mark.kind].name} of ${key}`
-          : `Messages of ${single ? operationName(single.start) : key || "a key"}`
+          ? `The ${MARKS[mark.kind].name} of ${keyLabel(key)}`
+          : `Messages of ${single ? operationName(single.start) : keyLabel(key) || "a key"}`
       }
     >
+      {mark && isRewound.value && data.mode === "live" && <p>The picture has gone back to that moment.</p>}
       {mark && <Reason mark={mark} />}
       <div class="diagram" ref={list} style={{ "--columns": columns.length }}>
         {rows.length ? (

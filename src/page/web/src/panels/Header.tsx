@@ -1,18 +1,19 @@
 import { useSignal, useSignalEffect } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import { gone, refusal } from "../connection";
 import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
 import { currentStep, data, heading, lesson, run } from "../player";
 import type { ListedLesson } from "../recording";
-import { controls, gone, refusal, save, sendInPresent } from "../server";
-import { chapter, chapters, dark, openChapter } from "../view";
+import { controls, save, sendInPresent } from "../server";
+import { chapter, chapters, chosenKey, dark, openChapter, showsMore } from "../view";
 import { KeyFinder } from "./KeyFinder";
 import { IconButton, MarkSymbol, Prose } from "./parts";
 
 export function Header() {
   const { seed } = run.value.recording;
   const alert = gone.value
-    ? `kvsim does not answer. This is the last state that it sent.${data.mode === "live" ? " Start kvsim ui again to go on." : ""}`
+    ? `kvsim does not answer. This is the last state that it sent.${data.mode === "live" ? " If you start kvsim ui again, open the new address that it prints." : ""}`
     : refusal.value;
   return (
     <header>
@@ -24,7 +25,8 @@ export function Header() {
         {data.mode === "watch" && "read-only"}
         {data.mode === "saved" && `seed ${seed}`}
       </span>
-      {!currentStep.value && <KeyFinder />}
+      {controls.value.data_dir && <span class="directory">Data in {controls.value.data_dir}</span>}
+      {!currentStep.value && (data.mode !== "live" || showsMore.value || chosenKey.value) && <KeyFinder />}
       {chapters.length > 1 && (
         <select
           aria-label="Chapter"
@@ -136,18 +138,23 @@ function Help() {
       <IconButton icon="help" label="Help" onClick={() => dialog.current!.showModal()} />
       <dialog ref={dialog} aria-label="Help">
         <form method="dialog">
-          <h2>The picture</h2>
+          {/* The dialog would open scrolled to its first button. */}
+          <h2 autofocus tabIndex={-1}>
+            The picture
+          </h2>
           <p>
             A colour stands for a node. A bead is one of its virtual nodes, and the arc before the bead is the range for
             which the node is the primary. A dot is a key. To find its replicas, walk clockwise, and skip the nodes that
             you have met.
           </p>
           <p>
-            The nodes stand in a circle, with the clients outside it. A node's pill is its value of the key, and its bar
-            is its load, or its queue beside a curve. Click a node to look inside. Grey means down, and red a fault.
+            The nodes stand in a circle, with the clients outside it. A node's pill is its value of the key. With a
+            capacity, its bar is its load, or its queue beside a curve. Click a node to look inside. Grey means down,
+            and red a fault.
           </p>
           <p>
-            Each kind of message has its own shape, which the legend below the picture names. Only a sample is drawn.
+            Each kind of message has its own shape, which the legend below the picture names. A request has the colour
+            of its key's primary. Only a sample is drawn.
           </p>
           <p>
             Goodput counts the requests that succeed, and p99 is the latency that 99% of them stay below. Requests

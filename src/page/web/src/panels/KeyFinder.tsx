@@ -1,11 +1,20 @@
 import { run } from "../player";
 import { chosenKey, stable } from "../view";
 
+/** The field takes a key as it is, and the rest of the page has it escaped as at the prompt. */
+const escaped = (key: string) => key.replaceAll("\\", "\\\\");
+const plain = (text: string) => text.replaceAll("\\\\", "\\");
+
 const MAX_SUGGESTIONS = 50;
 const suggestions = stable(() => {
   const named = run.value.all("start", "focus").filter((event) => !("sample" in event && event.sample));
   const keys = new Set(named.flatMap(({ key }) => key ?? []));
-  return [...keys].filter((key) => key.includes(chosenKey.value)).slice(0, MAX_SUGGESTIONS);
+  // A key with other escapes cannot be typed here.
+  const typable = [...keys].filter((key) => escaped(plain(key)) === key);
+  return typable
+    .filter((key) => key.includes(chosenKey.value))
+    .slice(0, MAX_SUGGESTIONS)
+    .map(plain);
 });
 
 export const KeyFinder = () => (
@@ -19,8 +28,8 @@ export const KeyFinder = () => (
       autocomplete="off"
       autocapitalize="off"
       spellcheck={false}
-      value={chosenKey.value}
-      onInput={(event) => (chosenKey.value = event.currentTarget.value)}
+      value={plain(chosenKey.value)}
+      onInput={(event) => (chosenKey.value = escaped(event.currentTarget.value))}
     />
     <datalist id="keys">
       {suggestions.value.map((key) => (

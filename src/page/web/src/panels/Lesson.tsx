@@ -1,13 +1,14 @@
 // One step of a lesson, with its buttons. kvsim judges a live lesson; a saved file judges its questions itself.
 import { computed, useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { gone } from "../connection";
 import type { Entry } from "../model/run";
 import { lastOf, type Step } from "../model/steps";
 import { counted } from "../model/text";
 import { isAtExercise } from "../offers";
-import { answers, data, index, isStepOpen, openStep, playing, run, stepNumber, steps } from "../player";
+import { answers, data, index, isStepOpen, move, openStep, run, stepNumber, steps } from "../player";
 import { operation } from "../scene";
-import { controls, gone, nextStep, sendInPresent } from "../server";
+import { controls, nextStep, sendInPresent } from "../server";
 import { chapter, chapters, replacedScene, openChapter, resetView } from "../view";
 import { Actions } from "./Actions";
 import { Answer } from "./Answer";
@@ -86,7 +87,7 @@ function nextAction(): [string, (() => void) | undefined] {
 /** Closes a step of a saved file, and plays the commands that it has held back. */
 function reveal(paragraph: Entry, choice: number) {
   answers.value = new Map(answers.value).set(paragraph, choice);
-  playing.value = true;
+  move({ type: "play" });
 }
 
 const letter = (choice: number) => String.fromCharCode("a".charCodeAt(0) + choice);

@@ -1,10 +1,10 @@
 import { atMost, isDown, type Node } from "../model/cluster";
-import { counted, number, quoted, seconds } from "../model/text";
+import { counted, number, seconds } from "../model/text";
 import { isOffered } from "../offers";
 import { cluster, data, index, run } from "../player";
-import { arcs, focus } from "../scene";
+import { arcs } from "../scene";
 import { panel } from "../view";
-import { partitionCommand } from "./Actions";
+import { partitionCommand, requests } from "./Actions";
 import { Chip, CommandButton, KeyButton, Panel } from "./parts";
 
 const MAX_CHANGE_ROWS = 30;
@@ -39,8 +39,8 @@ function commandsFor(node: Node): string[] {
   if (isDown(node)) return [`restart ${name}`];
   const lines = [`kill ${name}`, `${state === "paused" ? "resume" : "pause"} ${name}`];
   if (cluster.value.nodes.length > 1) lines.push(partitionCommand([name]), `removenode ${name}`);
-  if (focus.value) lines.push(`get ${quoted(focus.value.key)} --via ${name} --consistency one`);
-  return lines;
+  // One replica is enough, so that these work on either side of a cut.
+  return [...lines, ...requests().map((request) => `${request} --via ${name} --consistency one`)];
 }
 
 /** A list of facts. Those without a value are left out. */
@@ -91,7 +91,8 @@ function Beliefs({ node }: { node: Node }) {
         facts={{
           Leader: `${leader ?? "none"}, term ${term}`,
           Suspected: suspects.join(" "),
-          Dead: dead.join(" "),
+          // A node that was removed has announced its shutdown too.
+          Dead: dead.filter((name) => cluster.value.nodes.some((node) => node.name === name)).join(" "),
           Up: up.length > 12 ? `${up.length} others` : up.join(" "),
         }}
       />

@@ -1,7 +1,8 @@
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import { gone, running } from "../connection";
 import type { Completion } from "../recording";
-import { complete, gone, history, interrupt, past, running, send } from "../server";
+import { complete, history, interrupt, past, send } from "../server";
 
 const MAX_CANDIDATES = 12;
 
@@ -64,7 +65,7 @@ export function Prompt() {
     if (lines.length < 2) return;
     event.preventDefault();
     const prompted = lines.flatMap((line) => /^\s*kvsim(?: \w+!?)?> (.*)/.exec(line)?.[1] ?? []);
-    (prompted.length ? prompted : lines).forEach(send);
+    for (const line of prompted.length ? prompted : lines) send(line);
   }
 
   function onSubmit(event: Event) {

@@ -1,12 +1,13 @@
 // The settings that can be dragged. The picture answers at once; kvsim gets them when the slider is let go.
 import { signal } from "@preact/signals";
+import { gone } from "../connection";
 import { isOffered, spelledOut } from "../offers";
-import { cluster, data, lesson } from "../player";
+import { cluster, data, isRewound, lesson } from "../player";
 import type { RingSettings } from "../recording";
 import { isQuorumDraft, wantedKey } from "../scene";
-import { controls, gone, replay, send, updatePreview } from "../server";
+import { controls, replay, send, updatePreview } from "../server";
 import { draft, preview, resetView } from "../view";
-import { words } from "./parts";
+import { classes, words } from "./parts";
 
 const stopsOf = (name: string) => (data.mode === "live" ? (data.stops[name] ?? []).map(Number) : []);
 const upTo = (most: number) => Array.from({ length: most }, (_, i) => i + 1);
@@ -14,29 +15,28 @@ const nodes = () => Math.max(1, cluster.value.ring?.members.length ?? 0);
 /** The number of replicas that a key has. */
 const holders = ({ replicas }: RingSettings) => Math.min(replicas, nodes());
 
-export function Sliders() {
+/** `isBrief` leaves out all but W and R. */
+export function Sliders({ isBrief = false }) {
   const actual = controls.value.settings;
   if (!actual) return null;
   // With other replicas, a quorum has another size.
   const { read, write } = preview.value?.settings ?? draft.value ?? actual;
   const shown = { ...(draft.value ?? actual), read, write };
   const count = holders(shown);
-  const hasVnodes = isOffered("config vnodes N");
+  const hasVnodes = !isBrief && isOffered("config vnodes N");
   const hasQuorums = isOffered("consistency") && !spelledOut.value.length;
   if (!hasVnodes && !hasQuorums) return null;
   return (
     <div class="settings" role="group" aria-label="Settings">
       {hasVnodes && <Slider name="vnodes" label="virtual nodes" stops={stopsOf("vnodes")} shown={shown} />}
-      {!lesson.value && (
+      {!isBrief && !lesson.value && (
         <Slider name="replicas" label="replicas" stops={stopsOf("replicas").slice(0, nodes())} shown={shown} />
       )}
       {hasQuorums && (
         <>
           <Slider name="write" label="W" stops={upTo(count)} shown={shown} />
           <Slider name="read" label="R" stops={upTo(count)} shown={shown} />
-          <span class="overlap">
-            W + R {write + read > count ? ">" : "≤"} {count}
-          </span>
+          <span class="overlap">{!isRewound.value && `W + R ${write + read > count ? ">" : "≤"} ${count}`}</span>
         </>
       )}
     </div>
@@ -57,8 +57,11 @@ function Slider({
   const actual = controls.value.settings!;
   const values = [...new Set([...stops, actual[name], shown[name]])].sort((a, b) => a - b);
 
+  const isQuorum = name === "read" || name === "write";
+  // kvsim tells the levels only for the present. The other settings hold for the whole session.
+  const isUnknown = isQuorum && isRewound.value;
+
   function drag(value: number) {
-    const isQuorum = name === "read" || name === "write";
     // A preview of the ring stays while its other slider moves.
     draft.value = { ...(isQuorum ? actual : shown), [name]: value, dragged: name };
     if (isQuorum) preview.value = undefined;
@@ -66,21 +69,21 @@ function Slider({
   }
 
   return (
-    <label>
+    <label class={classes({ unknown: isUnknown })}>
       {label}
       <input
         type="range"
         aria-label={label}
-        aria-valuetext={String(shown[name])}
+        aria-valuetext={isUnknown ? "only known in the present" : String(shown[name])}
         max={values.length - 1}
         value={values.indexOf(shown[name])}
-        disabled={gone.value}
+        disabled={gone.value || isUnknown}
         onInput={(event) => drag(values[event.currentTarget.valueAsNumber])}
         onChange={release}
         // A drag that ends where it began has no change event.
         onPointerUp={release}
       />
-      <b>{shown[name]}</b>
+      <b>{isUnknown ? "–" : shown[name]}</b>
     </label>
   );
 }
@@ -89,7 +92,7 @@ function Slider({
 const released = signal<RingSettings>();
 
 function release() {
-  const { settings, keeps_data } = controls.value;
+  const { settings, data_dir } = controls.value;
   if (!draft.value || !settings || draft.value === released.value) return;
   released.value = draft.value;
   const { vnodes, replicas, dragged } = draft.value;
@@ -97,20 +100,30 @@ function release() {
     ? draft.value[dragged] === settings[dragged]
     : vnodes === settings.vnodes && replicas === settings.replicas;
   if (isSame) draft.value = preview.value = undefined;
-  else if (isQuorumDraft.value || lesson.value) send(command());
-  else if (!keeps_data) replay(command(), wantedKey.value);
+  else if (isQuorumDraft.value || lesson.value) send(command(), { isGesture: true });
+  else if (!data_dir) replay(command(), wantedKey.value);
 }
 
 /** Returns the command that the sliders stand for. */
 function command(): string {
   const settings = draft.value!;
-  if (!isQuorumDraft.value && controls.value.keeps_data)
+  if (!isQuorumDraft.value && controls.value.data_dir)
     return `kvsim ui --vnodes ${settings.vnodes} --replicas ${settings.replicas}`;
-  if (!isQuorumDraft.value) return `config ${settings.dragged} ${settings[settings.dragged]}`;
+  if (isQuorumDraft.value) return levelCommand(settings.dragged, settings);
+  // A level that is a number would need more replicas than are left, and every request would fail.
+  const actual = controls.value.settings!;
+  const tooHigh = (["write", "read"] as const).filter((name) => actual[name] > holders(settings));
+  const levels = tooHigh.map((name) => `consistency --${name} ${isMajority(actual[name], actual) ? "quorum" : "all"}`);
+  return [...levels, `config ${settings.dragged} ${settings[settings.dragged]}`].join("; ");
+}
+
+const isMajority = (count: number, settings: RingSettings) => count === Math.floor(holders(settings) / 2) + 1;
+
+function levelCommand(name: keyof RingSettings, settings: RingSettings): string {
   // A named level follows the number of replicas.
-  const [value, count] = [settings[settings.dragged], holders(settings)];
-  const level = value === 1 ? "one" : value === Math.floor(count / 2) + 1 ? "quorum" : value === count ? "all" : value;
-  return `consistency --${settings.dragged} ${level}`;
+  const value = settings[name];
+  const named = isMajority(value, settings) ? "quorum" : value === holders(settings) ? "all" : value;
+  return `consistency --${name} ${value === 1 ? "one" : named}`;
 }
 
 export function DraftCommand() {
@@ -119,7 +132,7 @@ export function DraftCommand() {
       <code>{words(command())}</code>{" "}
       {isQuorumDraft.value ? (
         <span>A write waits for W replicas, and a read for R.</span>
-      ) : controls.value.keeps_data ? (
+      ) : controls.value.data_dir ? (
         <span>
           Only a preview: sliders do not change a data directory.{" "}
           <button class="link" onClick={resetView}>

@@ -1,5 +1,6 @@
 import { computed } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import { gone } from "../connection";
 import { MARKS } from "../model/describe";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
@@ -8,10 +9,11 @@ import {
   commands,
   currentStep,
   data,
+  isTimeRunning,
   marks,
+  move,
   moving,
   pace,
-  playing,
   position,
   pulse,
   rate,
@@ -22,16 +24,22 @@ import {
   step,
   toEnd,
 } from "../player";
-import { continueHere, controls, gone, past, togglePlay, undo } from "../server";
-import { chapter, chapters, openChapter } from "../view";
-import { IconButton, MarkSymbol, useSize } from "./parts";
+import { confirm, continueHere, controls, past, togglePlay, undo } from "../server";
+import { chapter, chapters, openChapter, showsMore } from "../view";
+import { classes, IconButton, MarkSymbol, Prose, useSize } from "./parts";
 import { Plot, PlotCaption } from "./Plot";
+import { Sliders } from "./Sliders";
 
 const SLIDER_STEPS = 10_000;
 const MARK_PIXELS = 20;
 
 const fraction = (position: number) => position / (pace.value.end || 1);
-const time = computed(() => seconds(pulse.value?.virtual_us ?? pace.value.timeAt(position.value)));
+/** Running time would make the last digits a blur, and slow motion needs them. */
+const time = computed(() => {
+  if (isTimeRunning.value && atEnd.value)
+    return seconds(pulse.value?.virtual_us ?? pace.value.timeAt(position.value), rate.value < 1 ? 2 : 1);
+  return seconds(pace.value.timeAt(position.value), atEnd.value ? 3 : 4);
+});
 /** A campaign has clients, but no commands. */
 const hasClients = computed(() =>
   commands.value.length
@@ -40,45 +48,58 @@ const hasClients = computed(() =>
 );
 
 export function Timeline() {
-  const hasStrip = data.mode === "live" && !currentStep.value;
-  const hasPlot = !hasStrip && (hasClients.value || !!run.value.recording.only_counted);
-  const play = hasStrip && atEnd.value ? "Let time run" : "Play";
+  const isSandbox = data.mode === "live" && !currentStep.value;
+  const hasPlot = !isSandbox && (hasClients.value || !!run.value.recording.only_counted);
+  const play = isSandbox && atEnd.value ? "Let time run" : "Play";
+  // A viewer who has gone back needs the way to return.
+  const isWhole = !isSandbox || showsMore.value || !!past.value;
   return (
-    <section class="timeline" aria-label="Time">
+    <section class={classes({ timeline: true, brief: !isWhole })} aria-label="Time">
       {hasPlot && <PlotCaption />}
       <div class="transport">
         <IconButton icon={moving.value ? "pause" : "play"} label={moving.value ? "Pause" : play} onClick={togglePlay} />
-        <IconButton icon="back" label="Step back" onClick={() => step(-1)} />
-        <IconButton icon="step" label="Step" onClick={() => step(1)} />
+        {isWhole && <IconButton icon="back" label="Step back" onClick={() => step(-1)} />}
+        {isWhole && <IconButton icon="step" label="Step" onClick={() => step(1)} />}
       </div>
-      <div class="track">
-        {hasPlot && <Plot />}
-        <Marks />
-        <Slider />
-      </div>
+      {isWhole && (
+        <div class="track">
+          {hasPlot && <Plot />}
+          <Marks />
+          <Slider />
+        </div>
+      )}
       <p class="clock" title="Virtual time">
         <b>{time}</b>
       </p>
-      <select
-        aria-label="Speed"
-        title="Speed"
-        value={rate.value}
-        onChange={(event) => (rate.value = Number(event.currentTarget.value))}
-      >
-        {RATES.map((rate) => (
-          <option value={rate}>{rate}×</option>
-        ))}
-      </select>
-      <Onwards />
+      {isWhole ? <Speed /> : <Sliders isBrief />}
+      {isWhole && <Onwards />}
+      {isSandbox && (
+        <button class="link more" aria-expanded={showsMore.value} onClick={() => (showsMore.value = !showsMore.value)}>
+          {showsMore.value ? "Less" : "More"}
+        </button>
+      )}
     </section>
   );
 }
+
+const Speed = () => (
+  <select
+    aria-label="Speed"
+    title="Speed"
+    value={rate.value}
+    onChange={(event) => (rate.value = Number(event.currentTarget.value))}
+  >
+    {RATES.map((rate) => (
+      <option value={rate}>{rate}×</option>
+    ))}
+  </select>
+);
 
 /** The button keeps its room while it is of no use, so that the slider does not move under the mouse. */
 function Onwards() {
   const nextChapter = () => {
     openChapter(chapter.value + 1);
-    playing.value = true;
+    move({ type: "play" });
   };
   if (data.mode === "live")
     return (
@@ -100,7 +121,7 @@ function Onwards() {
 
 /** Warns of a change of the past, and says what became of the session after one. */
 export function Notice() {
-  const { notice, can_undo } = controls.value;
+  const { notice, question, can_undo } = controls.value;
   return (
     <div role="status">
       {past.value && (
@@ -111,9 +132,15 @@ export function Notice() {
           </button>
         </p>
       )}
+      {question && (
+        <p class="notice question">
+          {question} <button onClick={() => confirm(true)}>Yes</button>{" "}
+          <button onClick={() => confirm(false)}>No</button>
+        </p>
+      )}
       {notice && (
         <p class="notice">
-          {notice}{" "}
+          <Prose text={notice} />{" "}
           {can_undo && (
             <button class="link" onClick={undo}>
               Undo

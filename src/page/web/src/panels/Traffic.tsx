@@ -1,20 +1,22 @@
 // The strip below the stage: a slider for the clients, and what they have seen in the last seconds.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
+import { gone } from "../connection";
 import { number } from "../model/text";
-import { isRewound } from "../player";
+import { isRewound, move } from "../player";
 import type { TrafficSecond } from "../recording";
-import { controls, gone, runTimeSoon, send, target } from "../server";
+import { controls, send, target } from "../server";
+import { classes } from "./parts";
 
 /** Requests per second. Going back replays them all, so the slider ends where that is still bearable. */
-const RATES = [0, 10, 20, 50, 100, 200, 500];
+const RATES = [0, 2, 5, 10, 20, 50, 100, 200, 500];
 /** src/sim/record/recorder/traffic.rs keeps as many. */
 const SECONDS = 30;
 
 export function Traffic() {
-  const { traffic = [], keeps_data } = controls.value;
-  // Reads repair replicas, so only a typed command starts clients on a data directory.
-  if (keeps_data && !traffic.some(({ ok, errors }) => ok + errors > 0)) return null;
+  const { traffic = [], data_dir } = controls.value;
+  // Clients write, so only a typed command starts clients on a data directory.
+  if (data_dir && !traffic.some(({ ok, errors }) => ok + errors > 0)) return null;
   // kvsim keeps these numbers only for the present.
   const shown = isRewound.value ? [] : traffic;
   const chart = (name: string, of: (second: TrafficSecond) => number | undefined, format: typeof perSecond) => (
@@ -22,7 +24,7 @@ export function Traffic() {
   );
   return (
     <div class="traffic" role="group" aria-label={`Traffic of the last ${SECONDS} seconds`}>
-      {!keeps_data && <RateSlider />}
+      {!data_dir && <RateSlider />}
       {chart("goodput", ({ ok }) => ok, perSecond)}
       {chart("errors", ({ errors }) => errors, perSecond)}
       {chart("p99", ({ p99_us }) => p99_us, milliseconds)}
@@ -65,26 +67,25 @@ function RateSlider() {
   function release() {
     const rate = dragged.value ?? actual;
     if (rate === actual) return;
-    if (!rate) return send("clients stop");
-    // Without keys to read, the clients would write a thousand of their own.
-    const hasKeys = target.value.nodes.some(({ figures }) => figures?.keys);
-    // The report of the old clients would otherwise seem to be that of the new ones.
-    send(`${actual ? "clients stop; " : ""}${hasKeys ? "" : "fill 10; "}clients --rate ${rate} --mix 100/0`);
-    runTimeSoon();
+    send(rate ? `clients --rate ${rate} --keys 5` : "clients stop", { isGesture: true });
+    if (rate) move({ type: "runTimeSoon" });
   }
 
+  // kvsim tells the rate only for the present.
+  const isUnknown = isRewound.value;
+  const text = isUnknown ? "–" : shown ? perSecond(shown) : "off";
   return (
-    <label>
+    <label class={classes({ unknown: isUnknown })}>
       <span>
-        traffic <b>{shown ? perSecond(shown) : "off"}</b>
+        traffic <b>{text}</b>
       </span>
       <input
         type="range"
         aria-label="traffic"
-        aria-valuetext={`${shown} requests per second`}
+        aria-valuetext={text}
         max={RATES.length - 1}
         value={stop < 0 ? RATES.length - 1 : stop}
-        disabled={gone.value}
+        disabled={gone.value || isUnknown}
         onInput={(event) => (dragged.value = RATES[event.currentTarget.valueAsNumber])}
         onChange={release}
       />

@@ -21,7 +21,7 @@ import { narrow } from "../view";
 import { isUntouched, Scenarios } from "./Actions";
 import { Answer } from "./Answer";
 import { Figure } from "./Findings";
-import { classes, KeyButton, MarkSymbol, Prose, useFollow, WhyButton, words } from "./parts";
+import { classes, commandWords, KeyButton, MarkSymbol, Prose, useFollow, WhyButton, words } from "./parts";
 
 const MAX_PAST = 300;
 const MAX_FUTURE = 30;
@@ -42,22 +42,35 @@ const reached = computed(() => {
 });
 const passed = computed(() => countWhile(entries.value, (event) => event.index <= reached.value));
 
-/** On a phone the transcript is out of sight. So its last output stands above the picture, unless that shows it. */
+/** On a phone the transcript is out of sight, so its last output stands elsewhere too. */
+const lastAnswer = computed(() => {
+  const shown = narrow.value && !isUntouched.value && !currentStep.value ? entries.value.slice(0, passed.value) : [];
+  const last = shown.findLast(({ type }) => type !== "mark");
+  return last?.type === "answer" ? last : undefined;
+});
+
+/** A saved page has it above the picture, unless that shows the same. */
 const raised = computed(() => {
-  const last = narrow.value && !isUntouched.value && !currentStep.value ? entries.value[passed.value - 1] : undefined;
-  if (last?.type !== "answer") return undefined;
+  const last = lastAnswer.value;
+  if (!last || data.mode === "live") return last;
   const { latest, command } = cluster.value;
   return last.ok && latest !== command && !/^explain\s/i.test(command?.text ?? "") ? undefined : last;
 });
 
-export const LastEntry = () =>
-  narrow.value && isUntouched.value ? (
-    <Scenarios />
-  ) : raised.value ? (
-    <div class="last-entry current" role="log" aria-label="Latest output" tabIndex={0}>
+const Raised = () =>
+  raised.value ? (
+    <div key={raised.value.index} class="last-entry current" role="log" aria-label="Latest output" tabIndex={0}>
       <Line event={raised.value} />
     </div>
   ) : null;
+
+export function LastEntry() {
+  if (data.mode !== "live") return <Raised />;
+  return narrow.value && isUntouched.value ? <Scenarios /> : null;
+}
+
+/** A live page has it above the prompt, which is always on the screen. */
+export const Reply = Raised;
 
 export function Transcript() {
   const past = entries.value.slice(0, passed.value).slice(-MAX_PAST);
@@ -110,7 +123,7 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
       return event === titleMark.value ? null : (
         <p class={`problem ${event.kind}`}>
           <MarkSymbol kind={event.kind} />
-          <span>{event.text}</span>
+          <span>{words(event.text)}</span>
           <WhyButton mark={event} />
         </p>
       );
@@ -122,9 +135,9 @@ function Command({ event }: { event: Entry<"command"> }) {
     /^((?:explain )?(?:put|set|get|del|exists|where) )([^-\s"'\\][^\s"'\\]*)( .*|)$/.exec(event.text) ?? [];
   return (
     <div class="command">
-      <code>{key ? [verb, <KeyButton name={key} />, words(rest)] : words(event.text)}</code>
+      <code>{key ? [verb, <KeyButton name={key} />, commandWords(rest)] : commandWords(event.text)}</code>
       <button class="link time" title="Go to this command" onClick={() => seekEvent(event)}>
-        {seconds(event.virtual_us)}
+        {seconds(event.virtual_us, 3)}
       </button>
     </div>
   );

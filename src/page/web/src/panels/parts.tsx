@@ -2,10 +2,12 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren, RefObject } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { gone } from "../connection";
 import { MARKS } from "../model/describe";
 import type { Entry, Value } from "../model/run";
 import { initials } from "../model/text";
-import { gone, send } from "../server";
+import { run } from "../player";
+import { send, strike } from "../server";
 import { chosenKey, explain, resetView } from "../view";
 
 export const classes = (flags: Record<string, unknown>) =>
@@ -85,9 +87,24 @@ export function Prose({ text }: { text: string }) {
   );
 }
 
-/** Keeps a line from breaking inside a flag. */
-export const words = (text: string) =>
-  text.split(/(--[a-z-]+)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
+const RTL = "[\\p{sc=Arabic}\\p{sc=Hebrew}\\p{sc=Syriac}\\p{sc=Thaana}\\p{sc=Nko}]";
+/** A phrase in a script that is written from right to left. */
+const RTL_PHRASE = `${RTL}[^\\s,]*(?: ${RTL}[^\\s,]*)*`;
+/** In a command, a space ends a key, unless it is quoted. */
+const RTL_WORD = `(?<=")[^"]*${RTL}[^"]*(?="(?: |$))|${RTL}[^\\s"]*`;
+
+const splitter = (rtl: string) => {
+  const pattern = new RegExp(`(--[a-z-]+|${rtl})`, "u");
+  return (text: string) =>
+    text.split(pattern).map((part, i) => {
+      if (i % 2 === 0) return part;
+      return part.startsWith("--") ? <span class="flag">{part}</span> : <bdi>{part}</bdi>;
+    });
+};
+
+/** Keeps a line from breaking inside a flag, and a key in Arabic from changing places with its value. */
+export const words = splitter(RTL_PHRASE);
+export const commandWords = splitter(RTL_WORD);
 
 export const MarkSymbol = ({ kind }: Pick<Entry<"mark">, "kind">) => (
   <span class={`symbol ${kind}`} data-symbol={MARKS[kind].symbol} aria-hidden="true" />
@@ -95,21 +112,27 @@ export const MarkSymbol = ({ kind }: Pick<Entry<"mark">, "kind">) => (
 
 export const KeyButton = ({ name }: { name: string }) => (
   <button class="link" title="Show the replicas of this key" onClick={() => (chosenKey.value = name)}>
-    {name}
+    <bdi>{name}</bdi>
   </button>
 );
 
-export const WhyButton = ({ mark }: { mark: Entry<"mark"> }) =>
-  mark.key !== undefined || mark.ops.length ? (
+export function WhyButton({ mark }: { mark: Entry<"mark"> }) {
+  // The diagram of a failure without messages would only repeat its error.
+  const hasMessages = run.value.operationsOf(mark).some(({ messages }) => messages.length);
+  const hasDiagram = mark.kind === "failed" ? hasMessages : mark.key !== undefined || mark.ops.length > 0;
+  return hasDiagram ? (
     <button class="why" onClick={() => explain(mark)}>
       Why?
     </button>
   ) : null;
+}
+
+const FAULT = /^(kill|partition) /;
 
 /** A button whose label is the command that it sends. */
 export const CommandButton = ({ line, disabled }: { line: string; disabled?: boolean }) => (
-  <button class="send" disabled={disabled || gone.value} onClick={() => send(line)}>
-    {words(line)}
+  <button class="send" disabled={disabled || gone.value} onClick={() => (FAULT.test(line) ? strike(line) : send(line))}>
+    {commandWords(line)}
   </button>
 );
 

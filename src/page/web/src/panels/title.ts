@@ -1,10 +1,12 @@
 // The title of the picture: one sentence that is true at the moment that it shows.
+import { computed } from "@preact/signals";
+import { failures, RECENT_SECONDS } from "../failures";
 import { type Cluster, isDown, type Node, opinionOf } from "../model/cluster";
 import { progressOf } from "../model/commit";
 import type { Load } from "../model/load";
 import { acknowledgements, isRefused, type Operation, roundTrips } from "../model/run";
-import { copies, counted, listed, number, shorten } from "../model/text";
-import { cluster, currentStep, index, pace, run } from "../player";
+import { copies, counted, keyLabel, listed, number, shorten } from "../model/text";
+import { atEnd, cluster, currentStep, index, isTimeRunning, pace, run } from "../player";
 import {
   batch,
   commit,
@@ -21,12 +23,22 @@ import {
 } from "../scene";
 import { chosenKey, draft, openNode, preview } from "../view";
 
+/** The clients' failures give way to the viewer's own question, and to a request that stands still on the wires. */
+export const showsFailures = computed(() => {
+  if (!failures.value || scene.value !== "ring" || chosenKey.value || !atEnd.value) return false;
+  return isTimeRunning.value || !operation.value;
+});
+
 export const title = () => status() ?? ofStillPicture();
 
 /** Says what is going on, if anything. Below a lesson's headline, nothing else is worth a line. */
 export function status(): string | undefined {
   const trouble = ofTrouble(cluster.value);
   const afterTrouble = (text: string) => (trouble ? `${trouble}. ${text}` : text);
+  if (showsFailures.value) {
+    const { failed, all } = failures.value!;
+    return afterTrouble(`${number(failed)} of ${counted(all, "request")} failed in the last ${RECENT_SECONDS} seconds`);
+  }
   switch (scene.value) {
     case "preview":
       return isQuorumDraft.value ? ofQuorums() : ofPreview();
@@ -58,14 +70,15 @@ function ofStillPicture(): string {
 function ofNews(): string | undefined {
   const mark = titleMark.value;
   // A lesson may go on to ask which write wins.
-  if (mark?.kind === "conflict" && currentStep.value) return `Conflict on ${mark.key}: neither write saw the other`;
+  if (mark?.kind === "conflict" && currentStep.value)
+    return `Conflict on ${keyLabel(mark.key ?? "", 24)}: neither write saw the other`;
   if (mark) return mark.text.replace(/^./, (first) => first.toUpperCase());
   return operation.value && (ofBatch() ?? ofRequest(operation.value));
 }
 
 /** Answers the viewer's or the command's question for a key or for the leader. */
 function ofQuestion(): string | undefined {
-  if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
+  if (chosenKey.value) return ofKey() ?? `This page does not know where ${keyLabel(chosenKey.value, 24)} belongs`;
   const { asked } = cluster.value;
   return asked === "leader" ? ofLeader(cluster.value) : asked === "key" ? ofKey() : undefined;
 }
@@ -76,7 +89,7 @@ function ofRing(): string {
 }
 
 function ofValues(): string {
-  if (focus.value) return `The value of ${shorten(focus.value.key, 24)} on each replica`;
+  if (focus.value) return `The value of ${keyLabel(focus.value.key, 24)} on each replica`;
   return cluster.value.nodes.length === 1
     ? "The node is up"
     : `All ${counted(cluster.value.nodes.length, "node")} are up`;
@@ -102,7 +115,7 @@ function ofGossip(name: string): string {
 
 function ofKey(): string | undefined {
   if (!focus.value?.replicas.length) return undefined;
-  return `${shorten(focus.value.key, 24)} belongs on ${listed(focus.value.replicas.map(([name]) => name))}`;
+  return `${keyLabel(focus.value.key, 24)} belongs on ${listed(focus.value.replicas.map(([name]) => name))}`;
 }
 
 function ofTrouble({ ring, nodes, network }: Cluster): string | undefined {
@@ -171,7 +184,7 @@ function ofBatch(): string | undefined {
     end.index <= index.value;
   if (!requests?.every(isDone)) return undefined;
   const { what } = requests[0].start;
-  const keys = requests.map(({ start }) => shorten(start.key, 16));
+  const keys = requests.map(({ start }) => keyLabel(start.key, 16));
   if (what !== "get") return `The ${NOUNS[what]}s of ${listed(keys)} are acknowledged`;
   return `The reads return ${listed(requests.map(({ end }, i) => `${keys[i]}\u00a0=\u00a0${shorten(end!.value ?? "(nil)", 16)}`))}`;
 }
@@ -180,7 +193,7 @@ function ofRequest(request: Operation): string {
   const { start, end } = request;
   const silence = run.value.silence(request, index.value);
   const isOpen = !end || end.index > index.value;
-  const what = NOUNS[start.what] + (batch.value ? ` of ${shorten(start.key, 24)}` : "");
+  const what = NOUNS[start.what] + (batch.value ? ` of ${keyLabel(start.key, 24)}` : "");
   if (silence && isOpen) return `The coordinator ${start.node} ${silence}, and the client still waits`;
   if (isOpen) return ofWaiting(request);
   if (silence) {
@@ -226,7 +239,7 @@ function ofWaiting({ start, messages, phases }: Operation): string {
   const phase = phases.findLast((phase) => phase.index <= index.value);
   if (phase) return `Phase “${phase.name}”: ${counted(phase.round_trips, "round trip")}`;
   if (start.what === "commit") return `${start.node} coordinates the transaction`;
-  const key = shorten(start.key, 24);
+  const key = keyLabel(start.key, 24);
   if (sent?.what === "prepare") return `Round trip 1 of 2: a majority must prepare ${key}, and return its value`;
   if (sent?.what === "accept") return `Round trip 2 of 2: a majority must accept the result for ${key}`;
   return `${start.node} waits for ${start.needed} of the ${counted(start.replicas.length, "replica")} of ${key}`;

@@ -1,24 +1,22 @@
 // The controls in the picture. Each types a command.
 import { computed } from "@preact/signals";
+import { gone } from "../connection";
 import { isAtExercise, isOffered } from "../offers";
 import { partitionCommand, unusedName } from "../panels/Actions";
 import { CommandButton, Icon } from "../panels/parts";
 import { cluster, currentStep, data } from "../player";
-import { gone, send } from "../server";
+import { send, strike } from "../server";
 import { side } from "../view";
 
 /** In a lesson, only an exercise has controls. */
 const isOperable = computed(() => data.mode === "live" && (!currentStep.value || isAtExercise.value));
 const offers = (line: string) => isOperable.value && isOffered(line);
 
-/** The second half of a double click would repeat the command, or reverse it. */
-const sendOnce = (line: string) => (click: MouseEvent) => click.detail < 2 && send(line);
-
 export function PowerButton({ name, down }: { name: string; down: boolean }) {
   const line = `${down ? "restart" : "kill"} ${name}`;
   if (!offers(line)) return null;
   return (
-    <button class="power" aria-label={line} title={line} disabled={gone.value} onClick={sendOnce(line)}>
+    <button class="power" aria-label={line} title={line} disabled={gone.value} onClick={() => strike(line)}>
       <Icon name="power" />
     </button>
   );
@@ -27,11 +25,12 @@ export function PowerButton({ name, down }: { name: string; down: boolean }) {
 export function Controls() {
   const { nodes, network } = cluster.value;
   const addition = `addnode ${unusedName()}`;
+  const hasFault = !!network?.faults.length || nodes.some(({ faults }) => faults.length);
   if (side.value) return <Cut side={side.value.filter((chosen) => nodes.some(({ name }) => name === chosen))} />;
   return (
     <div class="buttons">
       {offers(addition) && (
-        <button title={addition} disabled={gone.value} onClick={sendOnce(addition)}>
+        <button title={addition} disabled={gone.value} onClick={() => send(addition)}>
           <Icon name="plus" /> Add a node
         </button>
       )}
@@ -40,7 +39,7 @@ export function Controls() {
           <Icon name="scissors" /> Cut the network
         </button>
       )}
-      {offers("heal") && !!network?.partitions.length && <CommandButton line="heal" />}
+      {offers("heal") && hasFault && <CommandButton line="heal" />}
     </div>
   );
 }

@@ -2,14 +2,13 @@
 // Entries and records are tiles on one grid, so inside.css can move them from one place to the next.
 import { isDown, type Node } from "../model/cluster";
 import type { Entry } from "../model/run";
-import { counted, number, seconds } from "../model/text";
+import { counted, isClientKey, keyLabel, number, seconds } from "../model/text";
 import { classes } from "../panels/parts";
 import { cluster, index, mayShow, run } from "../player";
 import type { LogRecord } from "../recording";
 import { inside } from "../scene";
 
 const COLUMNS = 6;
-const CLIENT_KEY = /^kvsim:client:/;
 const [MEMORY, BUFFER, DISK] = [0, 1, 2];
 
 interface Tile {
@@ -149,9 +148,9 @@ export function Inside() {
               title={`${key} ${value}`}
               style={{ "--row": row, "--column": column, "--from-row": source?.row, "--from-column": source?.column }}
             >
-              {/* The keys of simulated clients differ only at their end, and their values mean nothing. */}
-              <b>{key.replace(CLIENT_KEY, "key ")}</b>
-              {!CLIENT_KEY.test(key) && <span>{value}</span>}
+              {/* The values of simulated clients mean nothing. */}
+              <b>{keyLabel(key)}</b>
+              {!isClientKey(key) && <span>{value}</span>}
               {fate && <i>{fate}</i>}
             </span>
           ))}

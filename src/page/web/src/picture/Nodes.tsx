@@ -2,14 +2,16 @@
 import { computed } from "@preact/signals";
 import { atMost, isDown, type Node, opinionOf } from "../model/cluster";
 import { type Entry, TONES } from "../model/run";
-import { copies, counted, number, shorten, shortTimestamp } from "../model/text";
+import { copies, counted, keyLabel, number, shortTimestamp } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
-import { cluster, commands, currentStep, index, isRewound, lastPulse, mayShow, mentions, run } from "../player";
+import { cluster, commands, currentStep, data, index, isRewound, lastPulse, mayShow, mentions, run } from "../player";
 import { arcs, focus, hueOf, load as clients, operation, quorums, scene, silent } from "../scene";
 import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
 import { PowerButton } from "./Controls";
 import { type Layout, type Place, rem } from "./layout";
 
+/** A smaller dot has no room for a number that can be read. */
+const MIN_NUMBERED_DOT = 0.7;
 const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 
 /** False while the picture is not about one key. */
@@ -27,22 +29,24 @@ const longestQueue = computed(() => Math.max(1, ...(clients.value?.peaks().value
 
 /** The loads of the present stay on the nodes while a request plays in slow motion. */
 const latest = computed(() => (isRewound.value ? undefined : lastPulse.value));
-/** The bars have at least this scale, so that gentle traffic does not look like a full load. */
-const MIN_BUSIEST = 100;
-const busiest = computed(() => Math.max(MIN_BUSIEST, ...Object.values(latest.value?.loads ?? {})));
-const hasMeters = computed(() => !!cluster.value.areClientsRunning || (!!peaks.value && peaks.value.size > 0));
+/** Only nodes with a capacity can be busy. */
+const hasMeters = computed(
+  () =>
+    cluster.value.nodes.some(({ queue }) => queue !== undefined) &&
+    (!!cluster.value.areClientsRunning || (!!peaks.value && peaks.value.size > 0)),
+);
 
 /** Returns a node's load as a bar with its text. In the scene of a load, the bar is its queue. */
 function meterOf({ name, queue }: Node) {
+  if (queue === undefined || !hasMeters.value) return undefined;
   if (latest.value && cluster.value.areClientsRunning) {
     // Maps, because a node may be called "constructor".
-    const [rate = 0, queued] = [latest.value.loads, latest.value.queues].map((all) =>
+    const [busy, queued] = [latest.value.loads, latest.value.queues].map((all) =>
       new Map(Object.entries(all)).get(name),
     );
-    const text = `${number(Math.round(rate))}/s${queued ? `, ${number(queued)} queued` : ""}`;
-    return { text, fill: rate / busiest.value, queued };
+    if (busy === undefined) return undefined;
+    return { text: queued ? `${number(queued)} queued` : `${busy}% busy`, fill: busy / 100, queued };
   }
-  if (queue === undefined || !hasMeters.value) return undefined;
   const peak = peaks.value?.get(name) ?? 0;
   // After the end the queues are empty, and only their peaks tell what has happened.
   const isOver = peak > 0 && !queue && !cluster.value.areClientsRunning;
@@ -68,7 +72,7 @@ function holding(name: string) {
     value: run.value.value(key, last?.version),
     timestamp: mentions("timestamp") && last?.version ? shortTimestamp(last.version) : undefined,
     // A value alone is ambiguous in a lesson with several keys.
-    label: scene.value !== "ring" && run.value.keys.size > 1 ? shorten(key, 8) : undefined,
+    label: scene.value !== "ring" && run.value.keys.size > 1 ? keyLabel(key, 8) : undefined,
     overwritten: fresh && !isRewritten ? run.value.value(key, before?.version) : undefined,
   };
 }
@@ -92,6 +96,15 @@ function sizeOf(node: Node) {
   if (count === undefined) return undefined;
   return preview.value ? copies(count) : dated(node, atMost(node) + copies(count));
 }
+
+const hasRing = computed(() => ["ring", "preview"].includes(scene.value));
+
+/** A card has its size only if that is what the picture is about. Pointing at it always tells. */
+const showsSize = computed(() => {
+  if (preview.value || (currentStep.value && zones.value.length > 1)) return true;
+  const isSandbox = data.mode === "live" && !currentStep.value;
+  return hasRing.value && !focus.value && !isSandbox;
+});
 
 function hintsOf(node: Node) {
   const count = [...node.hints.values()].reduce((sum, count) => sum + count, 0);
@@ -154,6 +167,8 @@ function appearance(node: Node) {
     condition: [...new Set([state, ...faults])].filter((word) => word !== "up").join(", "),
     faulty: !isDown(node) && (faults.length > 0 || !["up", "joining", "leaving"].includes(state)),
     size: sizeOf(node),
+    showsSize: showsSize.value,
+    showsRank: hasRing.value,
     hints: hintsOf(node),
     meter: isDown(node) ? undefined : meterOf(node),
     term: showsTerms.value && !operation.value && !isDown(node) ? termOf(node) : undefined,
@@ -205,7 +220,7 @@ function Seat({ node, place }: { node: Appearance; place: Place }) {
       >
         {shape === "card" && <Card {...node} />}
         {shape === "tile" && <Tile {...node} />}
-        {shape === "dot" && <Badge name={name} hue={hue} />}
+        {shape === "dot" && <Badge name={scale < MIN_NUMBERED_DOT ? "" : name} hue={hue} />}
       </button>
       {shape !== "dot" && <PowerButton name={name} down={down} />}
     </div>
@@ -258,7 +273,7 @@ const Tile = (node: Appearance) => (
 function Card(node: Appearance) {
   const { name, hue, leader, rank, skipped, coordinator, condition, size, meter, term, opinion } = node;
   const { value, label, timestamp, overwritten } = node;
-  const role = coordinator ? "coordinator" : rank === RANKS[0] && "primary";
+  const role = coordinator ? "coordinator" : node.showsRank && rank === RANKS[0] && "primary";
   return (
     <>
       <span class="tags above">
@@ -269,7 +284,7 @@ function Card(node: Appearance) {
       <span class="line">
         <Badge name={name} hue={hue} />
         <b class="name">{name}</b>
-        {(rank || skipped) && <span class="rank">{rank ?? "skipped"}</span>}
+        {node.showsRank && (rank || skipped) && <span class="rank">{rank ?? "skipped"}</span>}
       </span>
       {value && (
         <span class="line value">
@@ -288,7 +303,7 @@ function Card(node: Appearance) {
         {condition && <b class="condition">{condition}</b>}
         {term && <b>term {term.number}</b>}
         {timestamp && <b class="timestamp">timestamp {timestamp}</b>}
-        {size && !node.down && <span class="count">{size}</span>}
+        {node.showsSize && !node.down && <span class="count">{size}</span>}
       </span>
       {meter && (
         <span class="line small gauge">

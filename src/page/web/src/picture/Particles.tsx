@@ -2,13 +2,15 @@
 // Each would be over within a frame, so it is shown as a small shape that takes longer. The browser animates them.
 import { effect, signal, untracked } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
+import { isDown } from "../model/cluster";
 import { kindOf, type MessageKind, MESSAGE_KINDS } from "../model/describe";
 import type { Entry } from "../model/run";
-import { heading as title, index, mayShow, pace, playing, pulse, run } from "../player";
+import { cluster, heading as title, index, mayShow, pace, playing, pulse, run } from "../player";
 import type { Pulse } from "../recording";
-import { reducedMotion } from "../view";
+import { hueOf } from "../scene";
+import { reducedMotion, stable } from "../view";
 import { along, heading, keepRight, type Layout, rem, type Wire } from "./layout";
-import { isLost, messages, reachOf } from "./Wires";
+import { isLost, isRoutine, messages, reachOf } from "./Wires";
 
 type Particle = Pulse["messages"][number];
 
@@ -20,9 +22,15 @@ const spacingMs = (kind: MessageKind) => (kind === "gossip" ? 1.5 * TRAVEL_MS : 
 const KEYFRAMES = [0, 0.25, 0.5, 0.75, 1];
 
 /** A lesson leaves a kind out until it has used this term. */
-const TERMS: Partial<Record<MessageKind, string>> = { gossip: "gossip", vote: "elect", hint: "hint" };
+const TERMS: Partial<Record<MessageKind, string>> = { vote: "elect", hint: "hint" };
 /** The leader's heartbeats and their answers would look like gossip, and outnumber it. */
-const isShown = ({ what }: Particle) => !["heartbeat", "progress"].includes(what) && mayShow(TERMS[kindOf(what)] ?? "");
+const isShown = ({ what, from }: Particle) =>
+  !["heartbeat", "progress"].includes(what) &&
+  !isRoutine(what) &&
+  mayShow(TERMS[kindOf(what)] ?? "") &&
+  !downNodes.value.includes(from!);
+
+const downNodes = stable(() => cluster.value.nodes.filter(isDown).map(({ name }) => name));
 
 /** The kinds that have been seen in this recording, for the legend. */
 const seen = signal<(MessageKind | "lost")[]>([]);
@@ -49,6 +57,12 @@ export function Particles({ layout }: { layout: Layout }) {
     };
     let shown = index.peek();
     const stops = [
+      // A shape sets out later than its message did, and its node may be down by then.
+      effect(() => {
+        const down = downNodes.value;
+        for (const shape of [...floor.children] as HTMLElement[])
+          if (down.includes(shape.dataset.from!)) shape.remove();
+      }),
       effect(() => show(pulse.value?.messages ?? [])),
       effect(() => {
         const [from, to] = [shown + 1, (shown = index.value) + 1];
@@ -103,6 +117,11 @@ function launch(floor: HTMLElement, layout: Layout, particle: Particle) {
 
   const shape = floor.appendChild(document.createElement("i"));
   shape.className = `particle glyph ${kind}-glyph`;
+  if (particle.from) shape.dataset.from = particle.from;
+  const { primary } = particle;
+  // A node that is down is drawn without its colour.
+  const hue = primary && untracked(() => !downNodes.value.includes(primary) && hueOf(primary));
+  if (hue) shape.classList.add(`h${hue}`);
   if (kind === "request") shape.style.rotate = `${heading([wire[0], wire.at(-1)!])}deg`;
   const way = KEYFRAMES.map((part) => along(keepRight(wire), part * reach));
   const keyframes = way.map(({ x, y }) => ({ translate: `${rem(x)} ${rem(y)}`, opacity: 1 }));

@@ -17,6 +17,9 @@ const hasEnded = ({ arrivals }: Message) => arrivals.length > 0 && arrivals[0].i
 const isFeatured = ({ send }: Message) => pace.value.featured.has(send);
 const isReply = ({ send }: Message) => kindOf(send.what) === "reply" || send.what === "vote";
 const isQuestion = ({ send }: Message) => kindOf(send.what) === "request" || send.what === "ask for vote";
+const isAboutGossip = computed(() => run.value.all("scene").some(({ name }) => name === "gossip"));
+/** Gossip never ends, and would hide all other messages. */
+export const isRoutine = (what: string) => kindOf(what) === "gossip" && !isAboutGossip.value;
 /** A lesson leaves out the writes of a read until it has spoken of repairs. */
 export const isExplained = ({ send }: Message) => !send.what.startsWith("write back") || mayShow("repair");
 const isDrawable = ({ send: { from, to } }: Message, { nodes }: Layout) =>
@@ -39,7 +42,9 @@ function lingers(message: Message): boolean {
 export const messages = computed(() => {
   const isShown = (message: Message) => (hasEnded(message) ? lingers(message) : isFeatured(message) || !playing.value);
   const all = draft.value ? [] : [...run.value.messages.values()];
-  const sent = all.filter((message) => message.send.index <= index.value && isExplained(message));
+  const sent = all.filter(
+    (message) => message.send.index <= index.value && isExplained(message) && !isRoutine(message.send.what),
+  );
   return sent.filter(isShown).slice(-MAX_MESSAGES);
 });
 

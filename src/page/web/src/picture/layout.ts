@@ -50,7 +50,7 @@ const SIZES: { shape: "card" | "tile"; scale: number; gap: number }[] = [
   { shape: "card", scale: 1.2, gap: 130 },
   { shape: "card", scale: 1, gap: 56 },
   { shape: "card", scale: 0.9, gap: 32 },
-  { shape: "card", scale: 0.8, gap: 16 },
+  { shape: "card", scale: 0.85, gap: 16 },
   { shape: "tile", scale: 1.2, gap: 16 },
   { shape: "tile", scale: 1, gap: 8 },
   { shape: "tile", scale: 0.85, gap: 2 },
@@ -287,7 +287,10 @@ function connect(from: Box, to: Box, control: Point): Wire {
     const t = i / WIRE_POINTS;
     return between(between(from, control, t), between(control, to, t), t);
   });
-  const isFree = (point: Point) => ![from, to].some((box) => overlap(box, { ...point, width: 0, height: 0 }, 2));
+  // The labels on the upper and the lower edge of a node stand out of it.
+  const withLabels = (box: Box) => ({ ...box, width: 0.7 * box.width, height: box.height + 2 * MARGIN });
+  const boxes = [from, to].flatMap((box) => ("shape" in box && box.shape !== "dot" ? [box, withLabels(box)] : box));
+  const isFree = (point: Point) => !boxes.some((box) => overlap(box, { ...point, width: 0, height: 0 }, 2));
   const free = curve.filter(isFree);
   return free.length > 1 ? free : curve;
 }
