@@ -17,7 +17,7 @@
 //! assert_eq!(cluster.get("apple", &quorum)?.value.as_deref(), Some(&b"red"[..]));
 //!
 //! // A read from all replicas fails until the node is back.
-//! let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+//! let all = RequestOptions::default().level(Level::All);
 //! assert!(cluster.get("apple", &all).is_err());
 //! # Ok::<(), kvsim_sim::Error>(())
 //! ```

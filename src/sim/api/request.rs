@@ -194,6 +194,18 @@ pub struct RequestOptions {
     pub cache: CacheMode,
 }
 
+impl RequestOptions {
+    /// Sends the request to this coordinator.
+    pub fn via(self, node: &str) -> RequestOptions {
+        RequestOptions { via: Some(node.to_owned()), ..self }
+    }
+
+    /// Sets the consistency level.
+    pub fn level(self, level: Level) -> RequestOptions {
+        RequestOptions { level: Some(level), ..self }
+    }
+}
+
 /// The result of an [`AdminCommand`].
 #[derive(Clone, Debug)]
 pub enum AdminResult {
