@@ -57,7 +57,7 @@ pub mod wrap;
 
 pub(crate) use availability::RealCluster;
 pub use backend::CommandBackend;
-pub use error::{CommandError, UsageError};
+pub use error::{CommandError, UsageError, Work};
 pub use execute::execute;
 pub(crate) use execute::{
     admin_name, clients_ended, execute_with, repeat_dump, take_ended, time_progress,

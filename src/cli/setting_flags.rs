@@ -94,7 +94,15 @@ impl TypedValueParser for SettingParser {
         value: &OsStr,
     ) -> Result<Override, clap::Error> {
         let SettingParser(setting) = *self;
-        let parse = move |text: &str| latency::parse_flag(setting, text, &FileAccess::Any);
+        let parse = move |text: &str| {
+            // A remedy gets the form of clap's own tips.
+            latency::parse_flag(setting, text, &FileAccess::Any).map_err(|error| {
+                match error.remedy {
+                    Some(remedy) => format!("{}\n  tip: {remedy}", error.problem),
+                    None => error.problem,
+                }
+            })
+        };
         parse.parse_ref(command, flag, value)
     }
 

@@ -20,11 +20,11 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
 use kvsim_core::types::prose::list;
-use kvsim_core::types::{CacheMode, Level, Value};
+use kvsim_core::types::{CacheMode, Level};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{
     Backend, Error, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned,
-    WriteReport, is_client_key,
+    is_client_key,
 };
 
 pub(super) use self::load::Load;
@@ -77,10 +77,10 @@ pub(super) fn fill(
 
     puts.finish(backend).map_err(put_error)?;
     if puts.acknowledged < keys {
-        return Err(CommandError::Stopped {
-            command: "fill",
-            detail: format!(" after {}", counted(puts.acknowledged, "key")),
-        });
+        return Err(CommandError::stopped(
+            "fill",
+            format!(" after {}", counted(puts.acknowledged, "key")),
+        ));
     }
     Ok(Response::Filled { keys, took: puts.took, prefix: String::new() })
 }
@@ -269,10 +269,7 @@ fn read_keys(
     let mut batch_size = 1;
     while done < keys.len() {
         if backend.must_stop() {
-            return Err(CommandError::Stopped {
-                command: "dump",
-                detail: ", so no file was written".to_owned(),
-            });
+            return Err(CommandError::stopped("dump", ", so no file was written"));
         }
 
         let batch = keys[done..].iter().take(batch_size);
@@ -368,27 +365,6 @@ pub(super) fn scan_notes<T>(scanned: &Scanned<T>) -> Vec<String> {
         notes.push(format!("left out {keys} of the store that kvsim cannot read ({kinds})"));
     }
     notes
-}
-
-/// Puts a single key, and waits for the reply.
-pub(super) fn put(
-    backend: &mut dyn Backend,
-    key: &[u8],
-    value: Value,
-    options: &RequestOptions,
-) -> Result<WriteReport, Error> {
-    let request = KeyRequest::new(key, KeyAction::Put(value), options)?;
-    Ok(backend.call(request)?.into_written())
-}
-
-/// Reads a single key, and waits for the reply.
-pub(super) fn get(
-    backend: &mut dyn Backend,
-    key: &[u8],
-    options: &RequestOptions,
-) -> Result<ReadReport, Error> {
-    let request = KeyRequest::new(key, KeyAction::Get, options)?;
-    Ok(backend.call(request)?.into_read())
 }
 
 fn shown_name(path: &Path) -> String {

@@ -1,6 +1,6 @@
 //! Command errors: invalid usage (E401), file errors (E402), and errors from the cluster.
 
-use std::io;
+use std::{fmt, io};
 
 use kvsim_core::ring::unclamped_vnodes;
 use kvsim_core::types::prose::{first_names, is_or_are};
@@ -73,8 +73,9 @@ pub enum UsageError {
     TooManyWords { max: usize },
     /// `clients stop` found no running clients.
     NoClients,
-    /// `clear --data` or `reset` lacks `--yes`, and there is no terminal to ask at.
-    NotConfirmed { command: &'static str },
+    /// `clear --data` or `reset` lacks `--yes`, and there is no terminal to ask at. `form` is the
+    /// command with the flag that makes it destructive.
+    NotConfirmed { command: &'static str, form: &'static str },
     /// `remove` names a node, but it is an alias of `del` and deletes keys. `is_guest` is set on an
     /// external etcd, Valkey or Redis cluster, where the hint does not offer `removenode`.
     NodeOrKey { name: String, is_guest: bool },
@@ -133,9 +134,9 @@ impl UsageError {
             | Self::UnknownFlag { command, .. }
             | Self::BadFlag { command, .. }
             | Self::NotHere { command, .. }
+            | Self::NotConfirmed { command, .. }
             | Self::BadSetting { command, .. } => Some(command),
             Self::NoClients => Some("clients"),
-            Self::NotConfirmed { command } => command.split(' ').next(),
             Self::NodeOrKey { .. } => Some("del"),
             Self::BadWeight { .. } => Some("addnode"),
             Self::NothingToUndo { .. } => Some("back"),
@@ -244,10 +245,10 @@ impl UsageError {
                 counted(*max as u64, "word")
             ))
             .hint("use `load FILE` to read many keys from a file"),
-            Self::NotConfirmed { command } => {
-                error(format!("`{command}` deletes every key, so it needs confirmation"))
+            Self::NotConfirmed { form, .. } => {
+                error(format!("`{form}` deletes every key, so it needs confirmation"))
                     .unchanged()
-                    .hint(format!("confirm with `{command} --yes`"))
+                    .hint(format!("confirm with `{form} --yes`"))
             }
             Self::NodeOrKey { name, is_guest } => {
                 let removal = if *is_guest {
@@ -313,7 +314,7 @@ pub enum CommandError {
     OpensFile { command: &'static str, instead: &'static str },
     /// The user interrupted the command. `detail` continues the sentence "`load` stopped" with the
     /// resulting state, so it begins with a space or punctuation.
-    Stopped { command: &'static str, detail: String },
+    Stopped { work: Work, detail: String },
     /// The user interrupted a command on a real store, and the diagnostic says what has taken
     /// effect or still may.
     StoppedPartway(Diagnostic),
@@ -364,9 +365,14 @@ impl CommandError {
         }
     }
 
-    /// Returns the error for a command that was interrupted before it had any effect.
-    pub(crate) fn stopped_unchanged(command: &'static str) -> CommandError {
-        CommandError::Stopped { command, detail: "; nothing was changed".to_owned() }
+    /// Returns the error for an interrupted command: see [`CommandError::Stopped`].
+    pub(crate) fn stopped(command: &'static str, detail: impl Into<String>) -> CommandError {
+        CommandError::Stopped { work: Work::Command(command), detail: detail.into() }
+    }
+
+    /// Returns the error for work that was interrupted before it had any effect.
+    pub(crate) fn stopped_unchanged(work: Work) -> CommandError {
+        CommandError::Stopped { work, detail: "; nothing was changed".to_owned() }
     }
 
     /// Returns the code that users search for. A plain interruption and a broken output have
@@ -442,16 +448,36 @@ impl CommandError {
                 format!("`{command}` is not allowed over the network, because it opens a file"),
             )
             .hint(instead.to_owned()),
-            // A phrase such as "the replay" cannot be typed, so it gets no backticks.
-            Self::Stopped { command, detail } if command.starts_with("the ") => {
-                Diagnostic::new(None, format!("{command} stopped{detail}"))
-            }
-            Self::Stopped { command, detail } => {
-                Diagnostic::new(None, format!("`{command}` stopped{detail}"))
+            Self::Stopped { work, detail } => {
+                Diagnostic::new(None, format!("{work} stopped{detail}"))
             }
             Self::Output(error) => {
                 Diagnostic::new(None, format!("cannot write the output: {error}"))
             }
+        }
+    }
+}
+
+/// What Ctrl-C has stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Work {
+    /// The command of this name.
+    Command(&'static str),
+    /// A command whose name is not known where it stops.
+    UnnamedCommand,
+    /// A replay of the session.
+    Replay,
+    /// The grading of an answer.
+    Grading,
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Work::Command(name) => write!(f, "`{name}`"),
+            Work::UnnamedCommand => f.write_str("the command"),
+            Work::Replay => f.write_str("the replay"),
+            Work::Grading => f.write_str("the grading"),
         }
     }
 }

@@ -15,12 +15,11 @@ use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, ClientsReport, Diagnostic, Error, Explanation,
-    Inspection, KeyAction, KeyCount, KeyRequest, MetricsView, OpReport, RequestOptions,
+    Inspection, KeyAction, KeyCount, KeyRequest, MetricsView, OpReport, ReadReport, RequestOptions,
     RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
 };
 use kvsim_sim::cluster::Trace;
 
-use super::bulk::{get, put};
 use super::files::{self, OpenFn};
 use super::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand};
 use super::numbers::{clock, counted};
@@ -29,7 +28,7 @@ use super::response::{
 };
 use super::settings::{Override, SETTINGS};
 use super::{
-    Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, escape, faults,
+    Command, CommandBackend, CommandError, Hints, Response, UsageError, Work, bulk, escape, faults,
     transaction,
 };
 
@@ -78,7 +77,7 @@ pub(crate) fn execute_with(
 
     match result {
         Err(CommandError::Cluster { error, .. }) if error.is_interrupt() => {
-            Err(CommandError::stopped_unchanged("the command"))
+            Err(CommandError::stopped_unchanged(Work::UnnamedCommand))
         }
         // Hints depend on the state of the cluster, so they are added right after the failure.
         Err(CommandError::Cluster { error, .. }) => {
@@ -247,6 +246,27 @@ fn access_keys(backend: &mut dyn CommandBackend, command: DataCommand) -> Result
     })
 }
 
+/// Puts a single key, and waits for the reply.
+fn put(
+    backend: &mut dyn Backend,
+    key: &[u8],
+    value: Value,
+    options: &RequestOptions,
+) -> Result<WriteReport, Error> {
+    let request = KeyRequest::new(key, KeyAction::Put(value), options)?;
+    Ok(backend.call(request)?.into_written())
+}
+
+/// Reads a single key, and waits for the reply.
+fn get(
+    backend: &mut dyn Backend,
+    key: &[u8],
+    options: &RequestOptions,
+) -> Result<ReadReport, Error> {
+    let request = KeyRequest::new(key, KeyAction::Get, options)?;
+    Ok(backend.call(request)?.into_read())
+}
+
 fn access_in_bulk(
     backend: &mut dyn CommandBackend,
     command: BulkCommand,
@@ -300,7 +320,7 @@ fn operate(
             administer(backend, AdminCommand::ClearData, progress)
         }
         OperatorCommand::ClearData { confirmed: false } => {
-            Err(UsageError::NotConfirmed { command: "clear --data" }.into())
+            Err(UsageError::NotConfirmed { command: "clear", form: "clear --data" }.into())
         }
         OperatorCommand::PlanAddNode { names, weight, zone } => {
             check_weight(backend, weight)?;
@@ -416,7 +436,7 @@ fn pass_real_time(
             // Drop what the clients saw before the wait.
             store.take_sample();
             if !store.wait(duration, &mut |waited| report_progress(waited, duration)) {
-                return Err(CommandError::Stopped { command: "advance", detail: String::new() });
+                return Err(CommandError::stopped("advance", ""));
             }
             Response::Store(StoreResponse::Waited {
                 duration,
@@ -526,7 +546,7 @@ fn start_clients(
         }
         Err(error) if error.is_interrupt() => {
             let detail = " before the new clients had started".to_owned();
-            Err(CommandError::Stopped { command: "clients", detail })
+            Err(CommandError::stopped("clients", detail))
         }
         Err(error) => Err(error.into()),
     }
@@ -538,7 +558,7 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
     }
     let Some(report) = cluster.clients().take_report() else {
         let detail = ", and their last requests will end as time passes".to_owned();
-        return Err(CommandError::Stopped { command: "clients", detail });
+        return Err(CommandError::stopped("clients", detail));
     };
     Ok(clients_ended(report, &Hints::new(cluster)))
 }
@@ -726,7 +746,7 @@ fn advance(
     // Time stops short only after an interrupt.
     if now < start + duration {
         let detail = format!(" at {}", clock(now));
-        return Err(CommandError::Stopped { command, detail });
+        return Err(CommandError::stopped(command, detail));
     }
 
     let in_flight = cluster.inspect().requests_in_flight();
@@ -758,9 +778,7 @@ fn check_invariants(
     let mut on_progress = |percent| progress(Milestone::Percent(percent));
     match cluster.session().check_with_progress(&mut on_progress) {
         Some(report) => Ok(Response::Checked { report, lists: lists_all }),
-        None => {
-            Err(CommandError::Stopped { command: "check", detail: " without a result".to_owned() })
-        }
+        None => Err(CommandError::stopped("check", " without a result")),
     }
 }
 
@@ -771,7 +789,7 @@ fn interrupted(backend: &mut dyn Backend, command: &'static str, error: Error) -
             let detail = format!(
                 " at {percent}%, but the ring change continues as time passes (try `advance 5s`)"
             );
-            CommandError::Stopped { command, detail }
+            CommandError::stopped(command, detail)
         }
         error => error.into(),
     }

@@ -357,15 +357,14 @@ impl<'a> Hints<'a> {
                  the node with `--recover prefix`"
             }
             StorageError::OtherClock { is_simulated: false, .. } => {
-                "open it with the library or with `kvsim node`, or choose another directory"
+                "open it with the library or with `kvsim node`, or choose another `--data-dir`"
             }
             StorageError::Contradiction { setting, .. } => {
                 return format!("omit `--{setting}`, or choose another `--data-dir`");
             }
-            other => other.general_advice(),
+            other => return other.general_advice("`--data-dir`"),
         };
-        // The general advice is also for users of the library, so it does not name the flag.
-        hint.replace("another directory", "another `--data-dir`")
+        hint.to_owned()
     }
 
     fn outage(&self, outage: &NodeOutage) -> String {

@@ -1,7 +1,7 @@
 //! Parses a latency distribution as users type it, and reads the file that it may name.
 
-use std::io;
 use std::path::Path;
+use std::{fmt, io};
 
 use kvsim_sim::api::latency::Latency;
 
@@ -20,25 +20,46 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
 
 /// Parses the value of a setting's flag. Unlike [`Setting::parse`], this reads the file of
 /// `--latency file:PATH`, if `access` allows that.
-///
-/// An error may end with a line that begins with `  tip: `, which the command line prints as a
-/// hint.
 pub(crate) fn parse_flag(
     setting: &'static Setting,
     text: &str,
     access: &FileAccess,
-) -> Result<Override, String> {
+) -> Result<Override, FlagError> {
     let ("latency", Some(path)) = (setting.name, paths::named_by(text)) else {
-        return setting.parse(text);
+        return Ok(setting.parse(text)?);
     };
-    access.check_read(&path).map_err(|rule| format!("{rule}\n  tip: {TRUST_HINT}"))?;
+    access.check_read(&path).map_err(|rule| FlagError {
+        problem: rule.to_string(),
+        remedy: Some(TRUST_HINT.to_owned()),
+    })?;
     match read(text) {
         Ok(latency) => Ok(Override::new(setting, move |config| config.latency = latency.clone())),
         // This text becomes part of a usage error, which has its own code and repeats the path.
         Err(CommandError::File { problem, remedy, .. }) => {
-            Err(format!("{problem}\n  tip: {remedy}"))
+            Err(FlagError { problem, remedy: Some(remedy.to_string()) })
         }
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.to_string().into()),
+    }
+}
+
+/// What is wrong with the value of a flag. It displays as one line.
+pub(crate) struct FlagError {
+    pub problem: String,
+    pub remedy: Option<String>,
+}
+
+impl From<String> for FlagError {
+    fn from(problem: String) -> FlagError {
+        FlagError { problem, remedy: None }
+    }
+}
+
+impl fmt::Display for FlagError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.remedy {
+            Some(remedy) => write!(f, "{}; {remedy}", self.problem),
+            None => f.write_str(&self.problem),
+        }
     }
 }
 

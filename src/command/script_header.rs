@@ -56,7 +56,6 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<Overrides, String> {
         };
 
         given.push(latency::parse_flag(setting, value, access).map_err(|reason| {
-            let reason = reason.replace("\n  tip: ", "; ");
             let value = escape::abbreviated(value.as_bytes());
             format!("`# with:` has the invalid value '{value}' for `{flag}` ({reason})")
         })?);

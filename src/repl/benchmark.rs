@@ -9,7 +9,7 @@ use super::{OutputFormat, Printer};
 use crate::benchmark::{self, Format, Settings};
 use crate::command::render::TextStyle;
 use crate::command::units::check_ops;
-use crate::command::{CommandError, Response};
+use crate::command::{CommandError, Response, Work};
 use crate::session::{CtrlC, interrupt};
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
@@ -40,7 +40,7 @@ pub fn run(
     };
     let result = benchmark::run(&settings, style, &interrupt.flag(), out, &mut notes);
     if interrupt.is_set() {
-        return Err(interrupt::stopped("benchmark"));
+        return Err(interrupt::stopped(Work::Command("benchmark")));
     }
 
     for line in String::from_utf8_lossy(&notes).lines() {

@@ -85,9 +85,7 @@ fn configs(sweep: &Sweep, given: &Overrides) -> Result<Vec<ClusterConfig>, Usage
         for (Varied { name, setting, .. }, value) in sweep.varied.iter().zip(&values) {
             let Some(setting) = setting else { continue };
             let change = latency::parse_flag(setting, value, &FileAccess::Any);
-            changes.push(
-                change.map_err(|it| invalid_value(name, value, &it.replace("\n  tip: ", "; ")))?,
-            );
+            changes.push(change.map_err(|it| invalid_value(name, value, &it.to_string()))?);
         }
 
         let overrides = changes.into_iter().collect::<Overrides>().or(given.clone());

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::command::CommandError;
+use crate::command::{CommandError, Work};
 
 /// The flag that Ctrl-C sets.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,6 @@ impl CtrlC {
 }
 
 /// Returns the error for Ctrl-C during a command that runs on clusters of its own.
-pub(crate) fn stopped(command: &'static str) -> CommandError {
-    CommandError::Stopped { command, detail: "; your cluster is unchanged".to_owned() }
+pub(crate) fn stopped(work: Work) -> CommandError {
+    CommandError::Stopped { work, detail: "; your cluster is unchanged".to_owned() }
 }

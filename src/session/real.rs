@@ -28,7 +28,7 @@ use crate::command::grammar::{
 use crate::command::units::check_ops;
 use crate::command::{
     self, Command, CommandBackend, CommandError, CommandResult, Effect, Hints, Milestone,
-    ParsedCommand, RealCluster, Response,
+    ParsedCommand, RealCluster, Response, Work,
 };
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 
@@ -160,18 +160,15 @@ fn run(
         }
         Err(CommandError::Cluster { .. }) if cluster.is_operator() && cluster.must_stop() => {
             Err(match spec.effect {
-                Effect::Writes => CommandError::stopped_unchanged(spec.name),
-                _ => CommandError::Stopped { command: spec.name, detail: String::new() },
+                Effect::Writes => CommandError::stopped_unchanged(Work::Command(spec.name)),
+                _ => CommandError::stopped(spec.name, ""),
             })
         }
         // Keep timeout errors, which are more informative than "stopped".
         Err(CommandError::Cluster { error, .. })
             if cluster.must_stop() && error.code() != ErrorCode::Timeout =>
         {
-            Err(CommandError::Stopped {
-                command: spec.name,
-                detail: format!(": {}", error.diagnostic().message),
-            })
+            Err(CommandError::stopped(spec.name, format!(": {}", error.diagnostic().message)))
         }
         other => other,
     }
@@ -259,10 +256,7 @@ fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> CommandRes
 
     let unread = cluster.read_back(&mut |done, all| progress.show(Milestone::Checked(done, all)));
     if cluster.must_stop() {
-        return Err(CommandError::Stopped {
-            command: "check",
-            detail: " without a result".to_owned(),
-        });
+        return Err(CommandError::stopped("check", " without a result"));
     }
     Ok(verdict::judge(&cluster.history(), unread))
 }
@@ -281,7 +275,7 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> CommandResult {
     let reports = cluster.benchmark(&workloads, ops.unwrap_or(u64::MAX))?;
 
     if cluster.must_stop() {
-        return Err(CommandError::Stopped { command: "benchmark", detail: String::new() });
+        return Err(CommandError::stopped("benchmark", ""));
     }
     if reports.iter().all(ClientsReport::has_only_failures)
         && let Some((_, frequent)) = reports::most_frequent_error(&reports)

@@ -542,7 +542,7 @@ impl Simulation {
     /// Starts again with a new cluster and an empty journal.
     fn reset(&mut self, confirmed: bool, progress: &mut dyn Progress) -> CommandResult {
         if self.directory.is_some() && !confirmed {
-            return Err(UsageError::NotConfirmed { command: "reset" }.into());
+            return Err(UsageError::NotConfirmed { command: "reset", form: "reset" }.into());
         }
 
         // A new cluster is the replay of no entries.

@@ -70,7 +70,7 @@ pub fn run(
 
     if results.is_empty() {
         let detail = " before its first run had ended".to_owned();
-        return Err(CommandError::Stopped { command: "sweep", detail });
+        return Err(CommandError::stopped("sweep", detail));
     }
     results.into_values().collect()
 }

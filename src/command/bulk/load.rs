@@ -196,7 +196,7 @@ impl Load<'_> {
             (None, 0) => Err(stopped_early()),
             (None, keys) => {
                 let detail = format!(" after line {last_line} ({})", keys_loaded(keys));
-                Err(CommandError::Stopped { command: "load", detail })
+                Err(CommandError::stopped("load", detail))
             }
         }
     }
@@ -272,7 +272,7 @@ pub(super) fn open(
 
 /// Returns the error for Ctrl-C before the first put.
 fn stopped_early() -> CommandError {
-    CommandError::Stopped { command: "load", detail: " before it loaded a key".to_owned() }
+    CommandError::stopped("load", " before it loaded a key")
 }
 
 fn check_limits(pair: &Pair, max_value: usize) -> Result<(), Error> {

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::input::Input;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
 use super::*;
+use crate::command::execute::{get, put};
 use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
 use crate::command::response::LoadReport;

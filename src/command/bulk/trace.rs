@@ -34,7 +34,7 @@ pub(in crate::command) fn read_trace(
     while let Some(row) = rows.next().map_err(refuse)? {
         if backend.must_stop() {
             let detail = " before the new clients had started".to_owned();
-            return Err(CommandError::Stopped { command: "clients", detail });
+            return Err(CommandError::stopped("clients", detail));
         }
         match row {
             Row::Pair(pair) => {

@@ -215,7 +215,7 @@ fn hint(error: &ClusterError) -> String {
             return format!("the store has {}", first_names(known, NAMED_SERVERS));
         }
         ClusterError::UnknownNode { .. } | ClusterError::NoNodes => "add one with add_server()",
-        ClusterError::Storage(error) => storage_hint(error),
+        ClusterError::Storage(error) => return storage_hint(error),
         ClusterError::Limit(LimitError::Key { .. }) => "choose another key",
         ClusterError::Limit(LimitError::Value { .. }) => {
             "raise max_value() (up to 16 MiB), or split the value"
@@ -244,8 +244,8 @@ fn hint(error: &ClusterError) -> String {
     hint.to_owned()
 }
 
-fn storage_hint(error: &StorageError) -> &'static str {
-    match error {
+fn storage_hint(error: &StorageError) -> String {
+    let hint = match error {
         StorageError::Damaged { .. } | StorageError::BadCompaction { .. } => {
             "use recover_prefix(true) to keep the intact part and restore the rest from the other \
              servers"
@@ -262,8 +262,9 @@ fn storage_hint(error: &StorageError) -> &'static str {
         }
         StorageError::DiskFull { .. } => FREE_SPACE,
         StorageError::FlushFailed { .. } => CHECK_DISK,
-        other => other.general_advice(),
-    }
+        other => return other.general_advice("directory"),
+    };
+    hint.to_owned()
 }
 
 const FREE_SPACE: &str = "free some space, then open the store again";

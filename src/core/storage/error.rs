@@ -202,47 +202,43 @@ impl StorageError {
     }
 
     /// Returns advice that holds for the program and the library alike, because it names no command
-    /// and no method.
+    /// and no method. `directory` is what the reader calls the data directory when choosing one.
     #[doc(hidden)]
-    pub fn general_advice(&self) -> &'static str {
+    pub fn general_advice(&self, directory: &str) -> String {
+        let choose = format!("choose another {directory}");
+        let or_choose = |remedy: &str| format!("{remedy}, or {choose}");
         match self {
             Self::Damaged { .. }
             | Self::BadCompaction { .. }
             | Self::DamagedFormat { .. }
-            | Self::FromCopy { .. } => "restore it from a backup, or choose another directory",
-            Self::NoFormat { .. } => "restore FORMAT from a backup, or choose another directory",
-            Self::NothingIntact { .. } => {
-                "restore the whole directory from a backup, or choose another directory"
-            }
+            | Self::FromCopy { .. } => or_choose("restore it from a backup"),
+            Self::NoFormat { .. } => or_choose("restore FORMAT from a backup"),
+            Self::NothingIntact { .. } => or_choose("restore the whole directory from a backup"),
             Self::MissingSegment { .. } | Self::AllWalsGone { .. } => {
-                "put the files back, or choose another directory"
+                or_choose("put the files back")
             }
-            Self::Foreign { .. } => "move it elsewhere, or choose another directory",
-            Self::NotPlain { .. } => {
-                "replace it with a copy of its content, or choose another directory"
-            }
-            Self::Newer { .. } => "use a newer kvsim",
+            Self::Foreign { .. } => or_choose("move it elsewhere"),
+            Self::NotPlain { .. } => or_choose("replace it with a copy of its content"),
+            Self::Newer { .. } => "use a newer kvsim".to_owned(),
             Self::Older { .. } => {
-                "choose another directory, or export the data with the kvsim that wrote it"
+                format!("{choose}, or export the data with the kvsim that wrote it")
             }
             Self::OtherNode { .. } => {
-                "move it out of the directory, and put back the file that belongs there"
+                "move it out of the directory, and put back the file that belongs there".to_owned()
             }
-            Self::OtherClock { .. } | Self::OfLiveNode { .. } => "choose another directory",
-            Self::InUse { .. } => "stop that process, or choose another directory",
-            Self::DiskFull { .. } | Self::NoRoom { .. } => {
-                "free some space, or choose another directory"
+            Self::OtherClock { .. } | Self::OfLiveNode { .. } => choose,
+            Self::InUse { .. } => or_choose("stop that process"),
+            Self::DiskFull { .. } | Self::NoRoom { .. } => or_choose("free some space"),
+            Self::FlushFailed { .. } => "check the disk".to_owned(),
+            Self::Permission { .. } => or_choose("give this user read and write permission"),
+            Self::NotMade { why, .. } if why.starts_with(SYNC_FAILED) => {
+                "check the disk".to_owned()
             }
-            Self::FlushFailed { .. } => "check the disk",
-            Self::Permission { .. } => {
-                "give this user read and write permission, or choose another directory"
-            }
-            Self::NotMade { why, .. } if why.starts_with(SYNC_FAILED) => "check the disk",
-            Self::NotMade { .. } => "check the path, or choose another directory",
-            Self::Unreadable { .. } => "fix the cause, then try again",
-            Self::Interrupted | Self::SegmentReplaced { .. } => "try again",
-            Self::RecordTooLarge { .. } => "split the write into smaller ones",
-            Self::Contradiction { .. } => "omit the setting, or choose another directory",
+            Self::NotMade { .. } => or_choose("check the path"),
+            Self::Unreadable { .. } => "fix the cause, then try again".to_owned(),
+            Self::Interrupted | Self::SegmentReplaced { .. } => "try again".to_owned(),
+            Self::RecordTooLarge { .. } => "split the write into smaller ones".to_owned(),
+            Self::Contradiction { .. } => or_choose("omit the setting"),
         }
     }
 

@@ -13,7 +13,7 @@ use super::homework::{Marker, Place, Task, tasks};
 use super::player::{Lesson, TYPED_BY_LESSON};
 use crate::command::files::MAX_TEXT_MIB;
 use crate::command::response::{ExerciseResult, QuestionResult};
-use crate::command::{CommandError, ParsedCommand, Response};
+use crate::command::{CommandError, ParsedCommand, Response, Work};
 use crate::repl::console::Console;
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::lines::{Script, unreadable};
@@ -199,7 +199,7 @@ fn run_move(
 ) -> Result<(), CommandError> {
     lesson.run(input, &mut Solution { line }, console)?;
     if console.interrupt.is_set() {
-        return Err(CommandError::stopped_unchanged("the grading"));
+        return Err(CommandError::stopped_unchanged(Work::Grading));
     }
     Ok(())
 }

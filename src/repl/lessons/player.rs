@@ -34,7 +34,7 @@ use super::screen::{emphasise, print, print_indented, width};
 use super::{ExerciseGoal, LESSON_COUNT, LESSON_SEED, checkbox};
 use crate::command::grammar::SessionCommand;
 use crate::command::wrap::flow;
-use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand};
+use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand, Work};
 use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::{Flow, Printer};
@@ -630,10 +630,10 @@ impl Lesson {
     fn stop(&mut self) -> CommandError {
         self.ending = Some(Ending::Broken);
         if self.course.is_demo {
-            return interrupt::stopped("demo");
+            return interrupt::stopped(Work::Command("demo"));
         }
         let detail = ", and you have left it".to_owned();
-        CommandError::Stopped { command: "lesson", detail }
+        CommandError::stopped("lesson", detail)
     }
 
     /// Prints the answer to a question, with a verdict on the user's `choice` if there is one, then

@@ -10,7 +10,7 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 use super::journal::{Action, Entry, Impact};
 use super::player::Player;
 use crate::command::Hints;
-use crate::command::{Command, CommandError};
+use crate::command::{Command, CommandError, Work};
 use crate::session::interrupt::{self, CtrlC};
 use crate::session::progress::Progress;
 
@@ -95,7 +95,7 @@ impl ReplayError {
     /// Converts this into a user-facing error about `action`.
     pub fn trying_to(self, action: &'static str) -> CommandError {
         match self {
-            ReplayError::Interrupted | ReplayError::CannotStop => interrupt::stopped("the replay"),
+            ReplayError::Interrupted | ReplayError::CannotStop => interrupt::stopped(Work::Replay),
             ReplayError::Impossible { why, remedy } => {
                 CommandError::CannotReplay { action, why, remedy }
             }

@@ -2,6 +2,8 @@
 
 use kvsim_sim::api::{KeyRequest, OpReport, Scanned};
 
+use kvsim_core::types::Value;
+
 use super::*;
 
 /// A cluster that `load` must treat as a real store, so it can only send requests.

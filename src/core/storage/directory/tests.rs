@@ -227,7 +227,8 @@ fn missing_format_file_is_reported() {
         shown(&error, root.path()),
         @"KV-E103 DIR holds logs but no FORMAT file"
     );
-    assert!(error.general_advice().starts_with("restore "), "{}", error.general_advice());
+    let advice = error.general_advice("directory");
+    assert!(advice.starts_with("restore "), "{advice}");
     assert_eq!(entries(root.path()), BTreeSet::from(["a".to_owned(), "node1".to_owned()]));
 }
 

@@ -1,6 +1,7 @@
 //! Ctrl-C at any moment of any command leaves a session that can be replayed.
 
 use super::*;
+use crate::command::Work;
 
 /// Each command that can be stopped, after the commands that it needs. FILE is a new file, and ROWS
 /// a file to load.
@@ -74,9 +75,9 @@ fn stop_and_replay(keys: u32, setup: &[&str], line: &str, chance: Option<u64>) -
     }
     let result = world.run(&line);
     assert!(chance.is_some() || result.is_ok(), "{line}: {result:?}");
-    if let Err(CommandError::Stopped { command, .. }) = &result {
-        let is_right = line.starts_with(command) || *command == "the command";
-        assert!(is_right, "{line} is called {command}");
+    if let Err(CommandError::Stopped { work, .. }) = &result {
+        let is_named = matches!(work, Work::Command(name) if line.starts_with(name));
+        assert!(is_named || *work == Work::UnnamedCommand, "{line} is called {work}");
     }
     let checks = world.cluster().session().interrupt_checks() - before;
     // A press that has not come yet must not stop the next command.
