@@ -66,8 +66,8 @@ use self::status::Flow;
 pub use self::status::{ReplError, SessionStatus};
 pub(crate) use self::sweep::run_sweep;
 pub(crate) use self::ui::run_ui;
-use crate::command::grammar::SessionCommand;
-use crate::command::{Command, CommandError, ParsedCommand, Response};
+use crate::command::grammar::{ConsoleCommand, NestedCommand};
+use crate::command::{Command, CommandError, Response};
 use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_line, parse_typed};
 use crate::session::progress::NoProgress;
@@ -153,16 +153,11 @@ impl Repl {
             return Ok(Flow::Continue);
         }
 
-        // `check` runs the closure if the statement has parsed, and stores its error in `input`. So
-        // a nested command that fails goes on to the session, which reports it like any refused
-        // statement.
-        let mut nested_flow = None;
-        input.check(|parsed, text| {
-            nested_flow = self.run_nested(parsed, text, driver)?;
-            Ok(())
-        });
-        if let Some(flow) = nested_flow {
-            return Ok(flow);
+        match self.run_own(&input, driver) {
+            Ok(Some(flow)) => return Ok(flow),
+            Ok(None) => {}
+            // The session reports the error, like that of any refused statement.
+            Err(error) => input.refuse(error),
         }
 
         let file_command = input.find_among(&FILE_COMMANDS);
@@ -179,49 +174,64 @@ impl Repl {
         Ok(outcome.flow)
     }
 
-    /// Runs `source`, `lesson` or `demo`, which run lines of their own, or saves homework. Returns
-    /// `None` for other commands.
-    fn run_nested(
+    /// Runs a nested command, or saves homework. Returns `None` if the statement is for the
+    /// session.
+    fn run_own(
         &mut self,
-        parsed: &ParsedCommand,
-        text: &str,
+        input: &Input,
         driver: &mut dyn Driver,
     ) -> Result<Option<Flow>, CommandError> {
-        let Command::Session(command) = &parsed.command else { return Ok(None) };
-        driver.allow(parsed)?;
-        self.console.output.flush()?;
-
-        if let SessionCommand::Source { path } = command {
-            return Ok(Some(script::source(self, path, driver)?));
-        }
-
-        // Lessons and the demo need the simulator. A real cluster gets the command, and refuses it.
-        let Some(simulation) = self.current().simulation() else { return Ok(None) };
-        let seed = simulation.cluster().config().seed;
-        match command {
-            SessionCommand::Lesson { name: Some(name) } => {
-                self.open_lesson(lessons::find_lesson(name, self.trusts_scripts)?)?;
+        let Ok(parsed) = &input.parsed else { return Ok(None) };
+        match &parsed.command {
+            Command::Nested(command) => {
+                driver.allow(parsed)?;
+                self.console.output.flush()?;
+                self.run_nested(command, &input.typed.text, driver)
             }
-            SessionCommand::Save { path, confirmed }
+            Command::Console(ConsoleCommand::Save { path, confirmed })
                 if save::is_script(path)
                     && let Some(homework) = self.homework() =>
             {
+                driver.allow(parsed)?;
+                self.console.output.flush()?;
                 self.console.check_written_file(&parsed.command)?;
-                let saved =
-                    self.console.save_target(path, *confirmed, driver)?.write_homework(homework)?;
-                let result = self.current().answer(text.to_owned().into(), None, Ok(saved));
+                let target = self.console.save_target(path, *confirmed, driver)?;
+                let saved = target.write_homework(homework)?;
+                let result =
+                    self.current().answer(input.typed.text.clone().into(), None, Ok(saved));
                 driver.show(&mut self.console.output, Some("save"), &result)?;
+                Ok(Some(Flow::Continue))
             }
-            SessionCommand::Lesson { name: None } => {
+            _ => Ok(None),
+        }
+    }
+
+    /// Runs `source`, `lesson` or `demo`. Returns `None` for the last two on a real cluster, which
+    /// then gets the command and refuses it.
+    fn run_nested(
+        &mut self,
+        command: &NestedCommand,
+        text: &str,
+        driver: &mut dyn Driver,
+    ) -> Result<Option<Flow>, CommandError> {
+        let seed = self.current().simulation().map(|simulation| simulation.cluster().config().seed);
+        match (command, seed) {
+            (NestedCommand::Source { path }, _) => {
+                return script::source(self, path, driver).map(Some);
+            }
+            (NestedCommand::Lesson { .. } | NestedCommand::Demo { .. }, None) => return Ok(None),
+            (NestedCommand::Lesson { name: Some(name) }, Some(_)) => {
+                self.open_lesson(lessons::find_lesson(name, self.trusts_scripts)?)?;
+            }
+            (NestedCommand::Lesson { name: None }, Some(_)) => {
                 let list = lessons::list_lessons(&self.solved_lessons.numbers(), "lesson");
                 let result = self.current().answer(text.to_owned().into(), None, Ok(list));
                 driver.show(&mut self.console.output, Some("lesson"), &result)?;
             }
-            SessionCommand::Demo { chapter } => {
+            (NestedCommand::Demo { chapter }, Some(seed)) => {
                 let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
                 self.play_demo(only, seed, driver)?;
             }
-            _ => return Ok(None),
         }
         Ok(Some(Flow::Continue))
     }

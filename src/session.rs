@@ -29,7 +29,7 @@ use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
 pub use self::tracked_disk::TrackedDisk;
-use crate::command::grammar::{OperatorCommand, SessionCommand, SimulatorCommand};
+use crate::command::grammar::{JournalCommand, OperatorCommand, SimulatorCommand};
 use crate::command::index::HelpSubject;
 use crate::command::numbers::counted_keys;
 use crate::command::{
@@ -54,6 +54,11 @@ pub trait Session {
     /// Returns the kind of the real cluster, or `None` on a simulated one.
     fn real_cluster(&self) -> Option<RealCluster> {
         None
+    }
+
+    /// Returns true on an etcd, Valkey or Redis cluster that kvsim has not started.
+    fn is_guest(&self) -> bool {
+        false
     }
 
     /// Executes a command that has passed all checks, after resolving its [roles].
@@ -97,7 +102,7 @@ impl dyn Session + '_ {
                 return self.answer(typed, step, Err(error));
             }
         };
-        if let Command::Session(SessionCommand::Help { words }) = &parsed.command {
+        if let Command::Help { words } = &parsed.command {
             return self.answer(typed, None, Ok(self.help(words)));
         }
         self.execute(typed, parsed, progress)
@@ -139,7 +144,7 @@ impl dyn Session + '_ {
                 let keys = self.keys_to_clear()?;
                 Some(format!("Delete all data ({}) from every node?", counted_keys(keys)))
             }
-            Command::Session(SessionCommand::Reset { confirmed: false })
+            Command::Journal(JournalCommand::Reset { confirmed: false })
                 if let Some(simulation) = self.simulation() =>
             {
                 let place = match simulation.data_dir() {
@@ -150,7 +155,7 @@ impl dyn Session + '_ {
                     "Delete all data in {place} and start a new cluster? This cannot be undone."
                 ))
             }
-            Command::Session(SessionCommand::Reshape { change, confirmed: false })
+            Command::Journal(JournalCommand::Reshape { change, confirmed: false })
                 if let Some(simulation) = self.simulation() =>
             {
                 simulation.question_before_reshape(change)
@@ -227,9 +232,7 @@ impl dyn Session + '_ {
         let keys = command.keys();
         let names = self.backend().node_names();
         if let Some(name) = names.into_iter().find(|name| keys.contains(&name.as_bytes())) {
-            // Only a guest sees the servers, but may not break them.
-            let is_guest = self.backend().servers().is_ok() && self.backend().faults().is_err();
-            return Err(UsageError::NodeOrKey { name, is_guest });
+            return Err(UsageError::NodeOrKey { name, is_guest: self.is_guest() });
         }
         Ok(())
     }

@@ -124,7 +124,12 @@ fn dispatch(
                 pass_real_time(servers, command, progress)
             }
         },
-        Command::Session(_) => Err(unsupported("a command of the session").into()),
+        // These arrive only if their handler is missing here, as the journal is on real nodes.
+        Command::Nested(_)
+        | Command::Console(_)
+        | Command::Journal(_)
+        | Command::Help { .. }
+        | Command::CheckHistory => Err(unsupported("a command of the session").into()),
     }
 }
 
@@ -247,7 +252,7 @@ fn access_keys(backend: &mut dyn CommandBackend, command: DataCommand) -> Result
 }
 
 /// Puts a single key, and waits for the reply.
-fn put(
+pub(super) fn put(
     backend: &mut dyn Backend,
     key: &[u8],
     value: Value,
@@ -258,7 +263,7 @@ fn put(
 }
 
 /// Reads a single key, and waits for the reply.
-fn get(
+pub(super) fn get(
     backend: &mut dyn Backend,
     key: &[u8],
     options: &RequestOptions,

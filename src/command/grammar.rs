@@ -21,8 +21,9 @@ use std::path::PathBuf;
 pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
-    DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand, NodeFault,
-    OperatorCommand, SessionCommand, SimulatorCommand, TraceFile, TransactionCommand,
+    ConsoleCommand, DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand,
+    JournalCommand, NestedCommand, NodeFault, OperatorCommand, SimulatorCommand, TraceFile,
+    TransactionCommand,
 };
 pub use table::SPECS;
 

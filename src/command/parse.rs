@@ -72,7 +72,8 @@ fn only_looks(statement: Statement) -> Result<bool, UsageError> {
         return Ok(false);
     }
     let ParsedCommand { command, effect, .. } = parse(statement)?;
-    Ok(effect == Effect::Looks && !matches!(command, Command::Session(_)))
+    Ok(effect == Effect::Looks
+        && !matches!(command, Command::Console(_) | Command::Journal(_) | Command::CheckHistory))
 }
 
 fn spec_named(name: &Word) -> Option<&'static Spec> {

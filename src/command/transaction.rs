@@ -434,7 +434,11 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         | Command::Operator(_)
         | Command::Fault(_)
         | Command::Simulator(_)
-        | Command::Session(_) => {
+        | Command::Nested(_)
+        | Command::Console(_)
+        | Command::Journal(_)
+        | Command::Help { .. }
+        | Command::CheckHistory => {
             return None;
         }
     })

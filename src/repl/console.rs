@@ -13,7 +13,7 @@ use super::complete::UsedKeys;
 use super::driver::Driver;
 use super::{Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark, watch};
 use crate::command::grammar::{
-    BulkCommand, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
+    BulkCommand, ConsoleCommand, InspectCommand, JournalCommand, OperatorCommand, SimulatorCommand,
 };
 use crate::command::numbers::timespan;
 use crate::command::{
@@ -202,43 +202,45 @@ impl Console {
         input: Input,
         driver: &mut dyn Driver,
     ) -> CommandResult {
-        if let Some(Command::Session(command)) = input.command() {
-            match command {
-                SessionCommand::Exit => return Ok(Response::Exit),
-                SessionCommand::ClearScreen => return Ok(Response::ClearScreen),
-                SessionCommand::Timing { on } => {
-                    self.is_timing = *on;
-                    return Ok(Response::Timing { on: *on });
-                }
-                SessionCommand::History { limit } => {
-                    let lines = match driver.editor() {
-                        Some(editor) => editor.history(*limit),
-                        None => Vec::new(),
-                    };
-                    return Ok(Response::History(lines));
-                }
-                SessionCommand::Save { path, confirmed } if session.can_save() => {
-                    return self.save(session, path, *confirmed, driver);
-                }
-                SessionCommand::Watch { line } => {
-                    return self.watch(session, line.as_deref(), driver);
-                }
-                SessionCommand::Benchmark { ops }
-                    if let Some(simulation) = session.simulation() =>
-                {
-                    let is_prompt = driver.editor().is_some();
-                    return benchmark::run(
-                        *ops,
-                        simulation.cluster(),
-                        &mut self.output,
-                        &self.interrupt,
-                        is_prompt,
-                    );
-                }
-                _ => {}
+        let Some(Command::Console(command)) = input.command() else {
+            return self.pass_on(session, input, driver);
+        };
+        match command {
+            ConsoleCommand::Exit => Ok(Response::Exit),
+            ConsoleCommand::ClearScreen => Ok(Response::ClearScreen),
+            ConsoleCommand::Timing { on } => {
+                self.is_timing = *on;
+                Ok(Response::Timing { on: *on })
+            }
+            ConsoleCommand::History { limit } => {
+                let lines = match driver.editor() {
+                    Some(editor) => editor.history(*limit),
+                    None => Vec::new(),
+                };
+                Ok(Response::History(lines))
+            }
+            ConsoleCommand::Watch { line } => self.watch(session, line.as_deref(), driver),
+            ConsoleCommand::Save { path, confirmed } if session.can_save() => {
+                self.save(session, path, *confirmed, driver)
+            }
+            ConsoleCommand::Benchmark { ops } if let Some(simulation) = session.simulation() => {
+                let is_prompt = driver.editor().is_some();
+                let cluster = simulation.cluster();
+                benchmark::run(*ops, cluster, &mut self.output, &self.interrupt, is_prompt)
+            }
+            // A real cluster words its own refusal, and has a benchmark of its own.
+            ConsoleCommand::Save { .. } | ConsoleCommand::Benchmark { .. } => {
+                self.pass_on(session, input, driver)
             }
         }
+    }
 
+    fn pass_on(
+        &mut self,
+        session: &mut dyn Session,
+        input: Input,
+        driver: &mut dyn Driver,
+    ) -> CommandResult {
         // A command that names keys needs no spinner, because its timeout bounds the wait.
         if let Ok(ParsedCommand { spec, command, .. }) = &input.parsed
             && command.keys().is_empty()
@@ -377,15 +379,15 @@ fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver
         Ok(None) => return true,
         Err(error) => {
             // Let the statement go on, and fail with this error.
-            input.check(|_, _| Err(error.into()));
+            input.refuse(error.into());
             return true;
         }
     };
 
     // The command runs only if the person agrees, so it can be marked as confirmed already.
     if let Command::Operator(OperatorCommand::ClearData { confirmed })
-    | Command::Session(
-        SessionCommand::Reset { confirmed } | SessionCommand::Reshape { confirmed, .. },
+    | Command::Journal(
+        JournalCommand::Reset { confirmed } | JournalCommand::Reshape { confirmed, .. },
     ) = &mut parsed.command
     {
         *confirmed = true;

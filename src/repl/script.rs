@@ -14,7 +14,7 @@ use super::editor::LineEditor;
 use super::lessons::Staging;
 use super::lines::{Script, unreadable};
 use super::{Flow, Printer, Repl, SessionStatus, lessons};
-use crate::command::grammar::SessionCommand;
+use crate::command::grammar::JournalCommand;
 use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
@@ -267,7 +267,7 @@ struct LineDriver<'a> {
 
 impl Driver for LineDriver<'_> {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        if matches!(parsed.command, Command::Session(SessionCommand::Reset { .. }))
+        if matches!(parsed.command, Command::Journal(JournalCommand::Reset { .. }))
             && !self.may_reset
         {
             let instead = files::TRUST_HINT.to_owned();

@@ -12,7 +12,7 @@ use super::driver::Driver;
 use super::lines::{Script, ScriptLine, unreadable};
 use super::standalone::status_after;
 use super::{Printer, Repl, ReplError, SessionOptions, SessionStatus, editor, script, signal};
-use crate::command::grammar::{SessionCommand, SimulatorCommand};
+use crate::command::grammar::{ConsoleCommand, JournalCommand, NestedCommand, SimulatorCommand};
 use crate::command::settings::{self, Overrides, SETTINGS};
 use crate::command::sweep::{
     Sweep, SweepReport, Varied, invalid, invalid_value, is_failed_request,
@@ -162,7 +162,7 @@ fn check_allowed(
     let ParsedCommand { spec, command, .. } = parsed;
     let altered = match command {
         Command::Simulator(SimulatorCommand::Configure(change))
-        | Command::Session(SessionCommand::Reshape { change, .. }) => {
+        | Command::Journal(JournalCommand::Reshape { change, .. }) => {
             sweep.altered_by(change, config)
         }
         _ => None,
@@ -174,9 +174,10 @@ fn check_allowed(
     }
 
     let is_refused = match command {
-        Command::Session(SessionCommand::Exit) => false,
-        Command::Session(SessionCommand::Lesson { .. } | SessionCommand::Sweep(_)) => true,
-        Command::Session(SessionCommand::Reshape { change, .. })
+        Command::Console(ConsoleCommand::Exit) => false,
+        Command::Nested(NestedCommand::Lesson { .. })
+        | Command::Journal(JournalCommand::Sweep(_)) => true,
+        Command::Journal(JournalCommand::Reshape { change, .. })
             if change.setting.name == "seed" =>
         {
             return Err(invalid(

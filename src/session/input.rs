@@ -12,7 +12,7 @@
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
 
-use crate::command::grammar::{self, SessionCommand, Spec, TransactionCommand};
+use crate::command::grammar::{self, NestedCommand, Spec, TransactionCommand};
 use crate::command::{
     Command, CommandError, ParsedCommand, UsageError, escape, parse, passwords, split, step_text,
     suggest,
@@ -129,6 +129,13 @@ impl Input {
         if let Ok(parsed) = &mut self.parsed
             && let Err(error) = rule(parsed, &self.typed.text)
         {
+            self.refuse(error);
+        }
+    }
+
+    /// Makes the statement fail with `error`, unless it is refused already.
+    pub fn refuse(&mut self, error: CommandError) {
+        if let Ok(parsed) = &self.parsed {
             let step = LostStep::from_command(&parsed.command, &self.typed, &error);
             self.parsed = Err(Refusal { name: Some(parsed.spec.name.to_owned()), error, step });
         }
@@ -199,7 +206,7 @@ impl LostStep {
             Command::Transaction(
                 TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. },
             )
-            | Command::Session(SessionCommand::Source { .. }) => Some(LostStep {
+            | Command::Nested(NestedCommand::Source { .. }) => Some(LostStep {
                 is_alone: typed.is_alone,
                 ..LostStep::from_line(&typed.text, code)
             }),

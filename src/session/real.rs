@@ -23,7 +23,7 @@ use super::{Session, verdict};
 use crate::benchmark::cpu_wait;
 use crate::benchmark::rounds::ROUND;
 use crate::command::grammar::{
-    BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
+    BulkCommand, ConsoleCommand, OperatorCommand, SimulatorCommand, Spec,
 };
 use crate::command::units::check_ops;
 use crate::command::{
@@ -57,6 +57,10 @@ impl Session for RealSession {
 
     fn real_cluster(&self) -> Option<RealCluster> {
         Some(self.kind)
+    }
+
+    fn is_guest(&self) -> bool {
+        self.cluster.is_guest()
     }
 
     fn execute(
@@ -139,9 +143,10 @@ fn run(
     let result = match command {
         // As the operator, kvsim records no history and starts no clients.
         command if cluster.is_operator() => run_plain(cluster, command, progress),
-        Command::Simulator(SimulatorCommand::Check { .. })
-        | Command::Session(SessionCommand::CheckHistory) => check(cluster, progress),
-        Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops),
+        Command::Simulator(SimulatorCommand::Check { .. }) | Command::CheckHistory => {
+            check(cluster, progress)
+        }
+        Command::Console(ConsoleCommand::Benchmark { ops }) => benchmark(cluster, ops),
         command => run_plain(cluster, command, progress),
     };
     cluster.note_faults(false);

@@ -47,7 +47,7 @@ use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{Drawing, SaveTarget, SessionExport};
 use super::{CtrlC, Session};
-use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
+use crate::command::grammar::{BulkCommand, JournalCommand, SimulatorCommand};
 use crate::command::numbers::duration_literal;
 use crate::command::settings::{self, Overrides};
 use crate::command::{
@@ -195,8 +195,15 @@ impl Session for Simulation {
         let now = self.cluster().now();
         let old_transaction = self.cluster().transactions().current().map(str::to_owned);
         let mut result = match parsed.command {
-            Command::Session(SessionCommand::Back { count }) => self.back(count, progress),
-            Command::Session(SessionCommand::Redo { count }) => self.redo(count, progress),
+            Command::Journal(command) => match command {
+                JournalCommand::Back { count } => self.back(count, progress),
+                JournalCommand::Redo { count } => self.redo(count, progress),
+                JournalCommand::Reshape { change, confirmed } => {
+                    self.reshape(&change, confirmed, progress)
+                }
+                JournalCommand::Reset { confirmed } => self.reset(confirmed, progress),
+                JournalCommand::Sweep(sweep) => self.sweep(sweep, &typed.text, progress),
+            },
             Command::Simulator(SimulatorCommand::GoTo { time }) if time < now => {
                 self.go_back_to(time, progress)
             }
@@ -204,15 +211,6 @@ impl Session for Simulation {
             // that an earlier `goto` has undone.
             Command::Simulator(SimulatorCommand::GoTo { time }) if time == now => {
                 Ok(self.present())
-            }
-            Command::Session(SessionCommand::Reshape { change, confirmed }) => {
-                self.reshape(&change, confirmed, progress)
-            }
-            Command::Session(SessionCommand::Reset { confirmed }) => {
-                self.reset(confirmed, progress)
-            }
-            Command::Session(SessionCommand::Sweep(sweep)) => {
-                self.sweep(sweep, &typed.text, progress)
             }
             _ => return self.apply(typed, parsed, progress),
         };

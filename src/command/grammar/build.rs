@@ -8,8 +8,8 @@ use kvsim_sim::api::{ClientsOptions, KeyAction, KillStage, Load, Preset};
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
 use super::{
-    ArgKind, Args, Command, DataCommand, FaultCommand, InspectCommand, NodeFault, OperatorCommand,
-    SessionCommand, SimulatorCommand, Spec, TransactionCommand, files, find,
+    ArgKind, Args, Command, DataCommand, FaultCommand, InspectCommand, JournalCommand, NodeFault,
+    OperatorCommand, SimulatorCommand, Spec, TransactionCommand, files, find,
 };
 use crate::command::settings::{self, Change};
 use crate::command::sweep::{Sweep, Varied};
@@ -231,7 +231,7 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
     Ok(match setting.change {
         Change::Live | Change::Stored => Command::Simulator(SimulatorCommand::Configure(change)),
         Change::Shape | Change::Startup => {
-            Command::Session(SessionCommand::Reshape { change, confirmed: args.has("--yes") })
+            Command::Journal(JournalCommand::Reshape { change, confirmed: args.has("--yes") })
         }
     })
 }
@@ -242,7 +242,7 @@ pub(super) fn sweep(args: &mut Args) -> Result<Command, UsageError> {
     let varied = vec![Varied::new(name, args.texts())];
     let measures = args.flag("--measure", |text| Some(text.to_owned()));
     let sweep = Sweep::new(varied, args.flag("--seeds", count), measures.as_deref())?;
-    Ok(Command::Session(SessionCommand::Sweep(sweep)))
+    Ok(Command::Journal(JournalCommand::Sweep(sweep)))
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.

@@ -12,7 +12,10 @@ use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage,
 use crate::command::settings::{self, Override, Setting};
 use crate::command::sweep::Sweep;
 
-/// A parsed command, grouped by what it needs in order to run.
+/// A parsed command, grouped by who handles it. The groups up to `Simulator` go to the executor.
+///
+/// Each handler matches its group without a wildcard, so a new command does not compile until it
+/// is handled.
 #[derive(Clone, Debug)]
 pub enum Command {
     Data(DataCommand),
@@ -22,7 +25,15 @@ pub enum Command {
     Operator(OperatorCommand),
     Fault(FaultCommand),
     Simulator(SimulatorCommand),
-    Session(SessionCommand),
+    Nested(NestedCommand),
+    Console(ConsoleCommand),
+    Journal(JournalCommand),
+    /// `help [WORD]`. The words are empty, or lead to a subject of the index.
+    Help {
+        words: String,
+    },
+    /// `check --history`. Each kind of session judges the history that it has recorded.
+    CheckHistory,
 }
 
 /// A command on named keys. It runs on every backend, and can be part of a transaction.
@@ -266,12 +277,20 @@ pub enum SimulatorCommand {
     Explain { key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
 }
 
-/// A command that the session handles, because it needs the terminal, the session's records or a
-/// separate cluster.
+/// A command that runs lines of its own. The REPL handles it.
 #[derive(Clone, Debug)]
-pub enum SessionCommand {
-    /// `help [WORD]`. The words are empty, or lead to a subject of the index.
-    Help { words: String },
+pub enum NestedCommand {
+    /// `source FILE`
+    Source { path: PathBuf },
+    /// `lesson [N|FILE]`. Without a name the lessons are listed.
+    Lesson { name: Option<String> },
+    /// `demo [N]`
+    Demo { chapter: Option<u64> },
+}
+
+/// A command that needs the terminal or a person's consent. The console handles it.
+#[derive(Clone, Debug)]
+pub enum ConsoleCommand {
     /// `clear`
     ClearScreen,
     /// `timing on|off`
@@ -282,6 +301,16 @@ pub enum SessionCommand {
     Exit,
     /// `watch [COMMAND]`. The `line` is one valid command that only looks at the cluster.
     Watch { line: Option<String> },
+    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is
+    /// overwritten.
+    Save { path: PathBuf, confirmed: bool },
+    /// `benchmark [OPS]`
+    Benchmark { ops: Option<u64> },
+}
+
+/// A command that replays or discards the journal of a simulation. The simulation handles it.
+#[derive(Clone, Debug)]
+pub enum JournalCommand {
     /// `back [N]`
     Back { count: usize },
     /// `redo [N]`. Without a count it returns to the present.
@@ -293,19 +322,6 @@ pub enum SessionCommand {
     Reshape { change: Override, confirmed: bool },
     /// `sweep NAME VALUE..`, where the name is a setting
     Sweep(Sweep),
-    /// `check --history`
-    CheckHistory,
-    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is
-    /// overwritten.
-    Save { path: PathBuf, confirmed: bool },
-    /// `source FILE`
-    Source { path: PathBuf },
-    /// `lesson [N|FILE]`. Without a name the lessons are listed.
-    Lesson { name: Option<String> },
-    /// `demo [N]`
-    Demo { chapter: Option<u64> },
-    /// `benchmark [OPS]`
-    Benchmark { ops: Option<u64> },
 }
 
 impl Command {
@@ -336,7 +352,11 @@ impl Command {
             Command::Operator(command) => command.nodes_mut(),
             Command::Fault(command) => command.nodes_mut(),
             Command::Simulator(command) => command.nodes_mut(),
-            Command::Session(_) => Vec::new(),
+            Command::Nested(_)
+            | Command::Console(_)
+            | Command::Journal(_)
+            | Command::Help { .. }
+            | Command::CheckHistory => Vec::new(),
         }
     }
 
@@ -344,7 +364,7 @@ impl Command {
     pub(crate) fn changed_settings(&self) -> Vec<&'static Setting> {
         match self {
             Command::Simulator(SimulatorCommand::Configure(change))
-            | Command::Session(SessionCommand::Reshape { change, .. }) => vec![change.setting],
+            | Command::Journal(JournalCommand::Reshape { change, .. }) => vec![change.setting],
             Command::Operator(OperatorCommand::Consistency { read, write }) => {
                 let names = [read.map(|_| "read"), write.map(|_| "write")];
                 names.into_iter().flatten().map(settings::named).collect()
@@ -363,7 +383,7 @@ impl Command {
     pub(crate) fn written_file(&self) -> Option<&Path> {
         match self {
             Command::Bulk(BulkCommand::Dump { path, .. })
-            | Command::Session(SessionCommand::Save { path, .. }) => Some(path),
+            | Command::Console(ConsoleCommand::Save { path, .. }) => Some(path),
             _ => None,
         }
     }
@@ -379,33 +399,15 @@ impl Command {
 
     /// Returns true for a command that runs the lines of a script or a lesson.
     pub(crate) fn runs_lines(&self) -> bool {
-        matches!(
-            self,
-            Command::Session(SessionCommand::Source { .. } | SessionCommand::Lesson { .. })
-        )
+        matches!(self, Command::Nested(NestedCommand::Source { .. } | NestedCommand::Lesson { .. }))
     }
 
     /// Returns true for a command that makes sense only for a person at a terminal.
     pub(crate) fn needs_terminal(&self) -> bool {
-        let Command::Session(command) = self else { return false };
-        match command {
-            SessionCommand::ClearScreen
-            | SessionCommand::Timing { .. }
-            | SessionCommand::History { .. }
-            | SessionCommand::Exit
-            | SessionCommand::Watch { .. }
-            | SessionCommand::Demo { .. }
-            | SessionCommand::Benchmark { .. } => true,
-            SessionCommand::Help { .. }
-            | SessionCommand::Back { .. }
-            | SessionCommand::Reshape { .. }
-            | SessionCommand::Sweep(_)
-            | SessionCommand::CheckHistory
-            | SessionCommand::Save { .. }
-            | SessionCommand::Source { .. }
-            | SessionCommand::Lesson { .. }
-            | SessionCommand::Redo { .. }
-            | SessionCommand::Reset { .. } => false,
+        match self {
+            Command::Console(ConsoleCommand::Save { .. }) => false,
+            Command::Console(_) | Command::Nested(NestedCommand::Demo { .. }) => true,
+            _ => false,
         }
     }
 }

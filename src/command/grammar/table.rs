@@ -24,9 +24,9 @@ use super::flags::{
     ZONE, option, optional, required, switch,
 };
 use super::{
-    ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, InspectCommand,
-    Need, NodeFault, OperatorCommand, SessionCommand, SimulatorCommand, Spec, TransactionCommand,
-    listings,
+    ArgKind, Args, Argument, BulkCommand, Command, ConsoleCommand, DataCommand, FaultCommand, Flag,
+    InspectCommand, JournalCommand, Need, NestedCommand, NodeFault, OperatorCommand,
+    SimulatorCommand, Spec, TransactionCommand, listings,
 };
 use crate::command::hints::USE_SIMULATOR;
 use crate::command::units::{self, whole_number};
@@ -245,7 +245,7 @@ pub static SPECS: &[Spec] = &[
                 return Err(args.bad_flag("--yes", "requires `--data`"));
             }
             args.effect = Looks;
-            Ok(Command::Session(SessionCommand::ClearScreen))
+            Ok(Command::Console(ConsoleCommand::ClearScreen))
         }),
     command(Ring, "addnode", Need::Administration, Writes, &[NEW_NODE])
         .brief("add a node, which takes over its share of the keys")
@@ -505,7 +505,7 @@ pub static SPECS: &[Spec] = &[
             if lists_all {
                 return Err(args.bad_flag("--all", "cannot be used with `--history`"));
             }
-            Ok(Command::Session(SessionCommand::CheckHistory))
+            Ok(Command::CheckHistory)
         }),
     command(Break, "kill", Need::Faults, Writes, &[optional("ID", ArgKind::Nodes)])
         .brief("crash a node")
@@ -656,7 +656,7 @@ pub static SPECS: &[Spec] = &[
              one `advance`. On real nodes it just polls.",
         )
         .example("clients; watch")
-        .build(|args| Ok(Command::Session(SessionCommand::Watch { line: args.optional_text() }))),
+        .build(|args| Ok(Command::Console(ConsoleCommand::Watch { line: args.optional_text() }))),
     command(Time, "wait", Need::Time, Waits, &[required("failover", ArgKind::Failover)])
         .brief("wait until a failed node is replaced")
         .see_also(&["advance D"])
@@ -691,7 +691,7 @@ pub static SPECS: &[Spec] = &[
         )
         .example("removenode node3; back")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1) }))
+            Ok(Command::Journal(JournalCommand::Back { count: args.optional(count).unwrap_or(1) }))
         }),
     command(Time, "redo", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("restore what `back` or `goto` undid")
@@ -703,7 +703,7 @@ pub static SPECS: &[Spec] = &[
              `step`, but not by reads.",
         )
         .example("put apple red; back; redo")
-        .build(|args| Ok(Command::Session(SessionCommand::Redo { count: args.optional(count) }))),
+        .build(|args| Ok(Command::Journal(JournalCommand::Redo { count: args.optional(count) }))),
     command(Time, "goto", Need::Time, Waits, &[required("TIME", ArgKind::Duration)])
         .brief("go forward or back to a point in time")
         .on_engines(REAL_TIME)
@@ -804,12 +804,12 @@ pub static SPECS: &[Spec] = &[
              wall clock.",
         )
         .example("timing on")
-        .build(|args| Ok(Command::Session(SessionCommand::Timing { on: args.text()? == "on" }))),
+        .build(|args| Ok(Command::Console(ConsoleCommand::Timing { on: args.text()? == "on" }))),
     command(Session, "history", Need::Session, Looks, &[OPTIONAL_COUNT])
         .brief("list the lines that you typed")
         .summary("Shows the most recently typed lines (20 by default).")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::History {
+            Ok(Command::Console(ConsoleCommand::History {
                 limit: args.optional(count).unwrap_or(20),
             }))
         }),
@@ -825,7 +825,7 @@ pub static SPECS: &[Spec] = &[
         )
         .example("benchmark 2000")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::Benchmark { ops: args.optional(whole_number) }))
+            Ok(Command::Console(ConsoleCommand::Benchmark { ops: args.optional(whole_number) }))
         }),
     command(Learn, "demo", Need::Session, Looks, &[OPTIONAL_COUNT])
         .brief("watch a short tour")
@@ -833,7 +833,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows a tour in 10 chapters, or only chapter N, on a separate cluster.")
         .example("demo 1")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::Demo { chapter: args.optional(whole_number) }))
+            Ok(Command::Nested(NestedCommand::Demo { chapter: args.optional(whole_number) }))
         }),
     command(Learn, "lesson", Need::Session, Looks, &[optional("N|FILE", ArgKind::Lesson)])
         .brief("learn with questions and exercises")
@@ -843,7 +843,7 @@ pub static SPECS: &[Spec] = &[
              `hint`, `again`, `solution`, `next` and `leave`.",
         )
         .example("lesson 1")
-        .build(|args| Ok(Command::Session(SessionCommand::Lesson { name: args.optional_text() }))),
+        .build(|args| Ok(Command::Nested(NestedCommand::Lesson { name: args.optional_text() }))),
     command(Session, "save", Need::Session, Looks, &[FILE])
         .brief("save the session as a page, SVG or script")
         .on_nodes("open the address of a node in a browser to see the cluster")
@@ -857,7 +857,7 @@ pub static SPECS: &[Spec] = &[
         )
         .example("put apple red; save apple.html")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::Save {
+            Ok(Command::Console(ConsoleCommand::Save {
                 path: args.text()?.into(),
                 confirmed: args.has("--yes"),
             }))
@@ -875,12 +875,12 @@ pub static SPECS: &[Spec] = &[
              It cannot be undone.",
         )
         .example("reset")
-        .build(|args| Ok(Command::Session(SessionCommand::Reset { confirmed: args.has("--yes") }))),
+        .build(|args| Ok(Command::Journal(JournalCommand::Reset { confirmed: args.has("--yes") }))),
     command(Session, "source", Need::Session, Looks, &[FILE])
         .brief("run a script")
         .summary("Runs the commands of a script on this cluster.")
         .example("put apple red; save apple.kvsim; source apple.kvsim")
-        .build(|args| Ok(Command::Session(SessionCommand::Source { path: args.text()?.into() }))),
+        .build(|args| Ok(Command::Nested(NestedCommand::Source { path: args.text()?.into() }))),
     command(Learn, "help", Need::Session, Looks, &[optional("WORD", ArgKind::Command)])
         .brief("explain a word, or search the help for it")
         .aliases(&["?"])
@@ -889,16 +889,12 @@ pub static SPECS: &[Spec] = &[
              any other word it lists the best matches. `help all` lists every command and term.",
         )
         .example("help quorum")
-        .build(|args| {
-            Ok(Command::Session(SessionCommand::Help {
-                words: args.optional_text().unwrap_or_default(),
-            }))
-        }),
+        .build(|args| Ok(Command::Help { words: args.optional_text().unwrap_or_default() })),
     command(Session, "exit", Need::Session, Looks, &[])
         .brief("leave kvsim")
         .aliases(&["quit"])
         .summary("Finishes in-flight work, syncs the logs and exits. So does Ctrl-D.")
-        .build(|_| Ok(Command::Session(SessionCommand::Exit))),
+        .build(|_| Ok(Command::Console(ConsoleCommand::Exit))),
 ];
 
 /// Starts a specification, which must be completed with `build`. By default the example is the bare

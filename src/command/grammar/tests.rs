@@ -121,7 +121,11 @@ fn need_column_agrees_with_the_command() {
             Command::Operator(_) => Need::Administration,
             Command::Fault(_) => Need::Faults,
             Command::Simulator(_) => Need::Time,
-            Command::Session(_) => Need::Session,
+            Command::Nested(_)
+            | Command::Console(_)
+            | Command::Journal(_)
+            | Command::Help { .. }
+            | Command::CheckHistory => Need::Session,
         })
     };
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::command::grammar::{
-    BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
+    BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand,
 };
 use crate::command::split::statements;
 
@@ -115,7 +115,7 @@ fn optional_arguments() {
 
     assert!(matches!(
         parsed("help GET"),
-        Ok(Command::Session(SessionCommand::Help { words })) if words == "GET"
+        Ok(Command::Help { words }) if words == "GET"
     ));
 }
 

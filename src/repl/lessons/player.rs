@@ -32,7 +32,6 @@ use super::goal::{Baseline, GoalStatus};
 use super::homework::{Homework, tasks};
 use super::screen::{emphasise, print, print_indented, width};
 use super::{ExerciseGoal, LESSON_COUNT, LESSON_SEED, checkbox};
-use crate::command::grammar::SessionCommand;
 use crate::command::wrap::flow;
 use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand, Work};
 use crate::repl::console::{Console, StatementOutcome};
@@ -196,7 +195,7 @@ impl Lesson {
         });
         let asks_for_help = matches!(
             input.command(),
-            Some(Command::Session(SessionCommand::Help { words })) if words.is_empty()
+            Some(Command::Help { words }) if words.is_empty()
         );
         let outcome = console.run(&mut self.simulation, input, driver)?;
         // Show the statement's output now, because the lesson's next steps may take long.

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::command::grammar::{SessionCommand, SimulatorCommand};
+use crate::command::grammar::{ConsoleCommand, SimulatorCommand};
 use crate::command::{Command, CommandError, CommandResult, Effect, ParsedCommand};
 use crate::page::{Controls, InputOutcome};
 use crate::repl::driver::{Driver, USE_TERMINAL, not_here};
@@ -219,7 +219,7 @@ impl Driver for Panel {
 
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         let command = parsed.spec.name;
-        if let Command::Session(SessionCommand::Save { .. }) = parsed.command {
+        if let Command::Console(ConsoleCommand::Save { .. }) = parsed.command {
             let instead = "press Save, or start with `kvsim ui --save FILE`";
             return Err(CommandError::OpensFile { command, instead });
         }

@@ -27,9 +27,7 @@ use super::inputs;
 use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::files::OpenFn;
-use crate::command::grammar::{
-    BulkCommand, DataCommand, SessionCommand, SimulatorCommand, TransactionCommand,
-};
+use crate::command::grammar::{BulkCommand, DataCommand, SimulatorCommand, TransactionCommand};
 use crate::command::numbers::{plural, timespan};
 use crate::command::render::clients_sample;
 use crate::command::response::{PutResponse, TransactionResponse};
@@ -172,7 +170,7 @@ impl Player {
         // Drop what the clients saw during earlier commands.
         self.cluster.clients().take_sample();
         let (mut result, effect) = match command {
-            Command::Session(SessionCommand::CheckHistory) => {
+            Command::CheckHistory => {
                 let has_clients = self.cluster.inspect().workload().is_running();
                 let effect = if has_clients { Effect::Writes } else { Effect::Reads };
                 (self.check_history(progress), effect)
@@ -428,11 +426,7 @@ impl Player {
 
 /// Returns true if the command begins by stopping the clients that are running.
 pub fn stops_clients(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Simulator(SimulatorCommand::Clients(..))
-            | Command::Session(SessionCommand::CheckHistory)
-    )
+    matches!(command, Command::Simulator(SimulatorCommand::Clients(..)) | Command::CheckHistory)
 }
 
 /// Classifies a command by its declared `effect` and its `result`. `has_advanced` is true if time

@@ -1,7 +1,7 @@
 //! Keeps a student to the commands that the open exercise allows.
 
 use super::Lesson;
-use crate::command::grammar::{self, SessionCommand, SimulatorCommand, TransactionCommand};
+use crate::command::grammar::{self, JournalCommand, SimulatorCommand, TransactionCommand};
 use crate::command::{Command, Effect, ParsedCommand, UsageError};
 use crate::session::input::{Input, Suggestions};
 
@@ -10,7 +10,7 @@ impl Lesson {
     /// always allowed.
     pub(crate) fn allow(&self, parsed: &ParsedCommand, text: &str) -> Result<(), UsageError> {
         let ParsedCommand { spec, command, effect, .. } = parsed;
-        if let Command::Session(SessionCommand::Reset { .. }) = command {
+        if let Command::Journal(JournalCommand::Reset { .. }) = command {
             let instead =
                 "type `again` to start over, or `leave` to return to your own cluster".to_owned();
             return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
