@@ -10,11 +10,11 @@ use kvsim::{Cluster, Level};
 
 fn main() -> Result<(), Error> {
     let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
-    cluster.put("apple", "red", &via("node1", Level::All))?;
+    cluster.put("apple", "red", &RequestOptions::default().level(Level::All))?;
 
     println!("node1 is cut off, and the others store green");
     cluster.partition(&[vec!["node1"], vec!["node2", "node3"]])?;
-    cluster.put("apple", "green", &via("node2", Level::Quorum))?;
+    cluster.put("apple", "green", &RequestOptions::default().via("node2"))?;
     assert_eq!(read(&mut cluster, Level::One).as_deref(), Some("red"));
     assert_eq!(read(&mut cluster, Level::Quorum), None);
 
@@ -28,7 +28,7 @@ fn main() -> Result<(), Error> {
 
 /// Reads the key through node1, and prints the answer. Returns `None` if the read fails.
 fn read(cluster: &mut Cluster, level: Level) -> Option<String> {
-    match cluster.get("apple", &via("node1", level)) {
+    match cluster.get("apple", &RequestOptions::default().via("node1").level(level)) {
         Ok(report) => {
             let value = String::from_utf8_lossy(&report.value?).into_owned();
             println!("  node1 at {level:?}: {value}");
@@ -39,8 +39,4 @@ fn read(cluster: &mut Cluster, level: Level) -> Option<String> {
             None
         }
     }
-}
-
-fn via(node: &str, level: Level) -> RequestOptions {
-    RequestOptions { via: Some(node.to_owned()), level: Some(level), ..RequestOptions::default() }
 }

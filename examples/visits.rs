@@ -10,25 +10,28 @@ use std::{env, thread};
 use kvsim::{Error, KeyValueStore};
 
 /// How long a visitor who does nothing stays logged in.
-const SESSION: Duration = Duration::from_millis(500);
+const SESSION: Duration = Duration::from_secs(30 * 60);
 
 fn main() -> Result<(), Error> {
     run(&env::temp_dir().join("kvsim-visits"))
 }
 
-#[expect(clippy::unwrap_used, reason = "a panic of a thread ends the program")]
 pub(crate) fn run(directory: &Path) -> Result<(), Error> {
     let store = KeyValueStore::builder().directory(directory).servers(["a", "b", "c"]).build()?;
-    println!("{} visits before", store.increment("visits", 0)?);
-    thread::scope(|scope| {
-        let threads = [(); 8].map(|()| scope.spawn(|| serve(&store)));
-        threads.into_iter().try_for_each(|thread| thread.join().unwrap())
-    })?;
-    println!("{} visits, {} sessions", store.increment("visits", 0)?, sessions(&store));
-    while sessions(&store) > 0 {
-        thread::yield_now();
+    println!("{} visits before", visits(&store)?);
+
+    let mut threads = Vec::new();
+    for _ in 0..8 {
+        // A clone is another handle on the same data.
+        let store = store.clone();
+        threads.push(thread::spawn(move || serve(&store)));
     }
-    println!("all sessions have expired");
+    for thread in threads {
+        thread.join().expect("the thread has panicked")?;
+    }
+
+    let sessions = store.scan_prefix("session:").count();
+    println!("{} visits, {sessions} sessions", visits(&store)?);
     Ok(())
 }
 
@@ -43,6 +46,7 @@ fn serve(store: &KeyValueStore) -> Result<(), Error> {
     Ok(())
 }
 
-fn sessions(store: &KeyValueStore) -> usize {
-    store.scan_prefix("session:").count()
+fn visits(store: &KeyValueStore) -> Result<String, Error> {
+    let count = store.get("visits")?.unwrap_or(b"0".to_vec());
+    Ok(String::from_utf8_lossy(&count).into_owned())
 }

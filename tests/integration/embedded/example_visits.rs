@@ -27,9 +27,8 @@ fn visit_count_survives_kill() {
     let (mut program, mut lines) = start(directory.path());
     let kept = next_number(&mut lines, " visits before");
     assert!(kept >= counted, "{kept} of {counted} visits are left");
-    let total = format!("{} visits, ", kept + 8 * 250);
-    assert!(lines.any(|line| line.unwrap().starts_with(&total)));
-    assert!(lines.any(|line| line.unwrap() == "all sessions have expired"));
+    let total = format!("{} visits, 100 sessions", kept + 8 * 250);
+    assert!(lines.any(|line| line.unwrap() == total));
     assert!(program.wait().unwrap().success());
 }
 
