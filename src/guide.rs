@@ -72,7 +72,7 @@ sections! {
         changelog: "changes that can break a program, and how to upgrade",
     }
     "Internals" {
-        architecture: "a map of the code, its design, and what to read first",
+        architecture: "a tour of the code, and its design",
         storage: "logs, what survives a crash, the data directory",
         membership: "gossip, failure detection, the leader, events",
         testing: "campaigns, invariants, planted bugs, guarantees",

@@ -22,6 +22,29 @@ fn guide_explains_every_invariant() {
     }
 }
 
+/// An excerpt names its file in its first line, and `// ...` stands for lines that it leaves out.
+#[test]
+fn excerpts_are_equal_to_the_source() {
+    let page = guide::page("architecture").expect("a page");
+    let blocks: Vec<&str> = page.split("```rust,ignore\n// ").skip(1).collect();
+    assert!(blocks.len() >= 10, "{} excerpts", blocks.len());
+
+    for block in blocks {
+        let (block, _) = block.split_once("```").expect("the end of an excerpt");
+        let (path, excerpt) = block.split_once('\n').expect("a file");
+        let source = unindented(&text(&Path::new(ROOT).join(path)));
+        let mut rest = source.as_str();
+        for part in unindented(excerpt).split("// ...\n") {
+            let found = rest.split_once(part);
+            (_, rest) = found.unwrap_or_else(|| panic!("{path} no longer has:\n{part}"));
+        }
+    }
+}
+
+fn unindented(code: &str) -> String {
+    code.lines().flat_map(|line| [line.trim_start(), "\n"]).collect()
+}
+
 #[test]
 fn readme_transcripts_are_up_to_date() {
     check_page(&readme(), with_transcripts);
@@ -77,8 +100,10 @@ fn docs_fit_size_limits() {
             .split("```console")
             .map(|part| part.split_once("```\n").map_or(part, |(_, after)| after));
         let wide = written.flat_map(str::lines).find(|line| {
-            // A command or a row of a table cannot be folded; a sentence can.
-            let limit = if line.ends_with(['`', '|']) || line.contains("  ") { 100 } else { 80 };
+            // Code or a row of a table cannot be folded; a sentence can.
+            let is_code =
+                line.ends_with(['`', '|', '}']) || line.contains("  ") || line.contains("::");
+            let limit = if is_code { 100 } else { 80 };
             line.chars().count() > limit
         });
         assert_eq!(wide, None, "{}", path.display());
