@@ -114,7 +114,7 @@ impl Strip {
             size: 1.0,
             nodes: [old[hash % old.len()].id, new[hash % new.len()].id],
         };
-        let caption = format!("the hashes 0 to {}; then it repeats", period - 1);
+        let caption = format!("hashes 0 to {}, and so on", period - 1);
         Some(Strip { caption, columns: (0..period).map(column).collect() })
     }
 
