@@ -153,7 +153,11 @@ pageTest("a double click acts once", async (page, t) => {
   await page.emulateMedia({ reducedMotion: "reduce" });
   await page.goto((await serve(t, "ui", "--no-open")).url);
   await button(page, "More").dblclick();
-  for (const name of ["advance 1s", "kill node2"]) await button(page, name).dblclick();
+  await button(page, "advance 1s").dblclick();
+  // A kill acts at the moment shown, and so could cut the advance short.
+  await shows(page, ".command", "advance 1s");
+  await timeLine(page).press("End");
+  await button(page, "kill node2").dblclick();
   await settle(page);
   assert.deepEqual((await commands(page)).slice(1, -1), ["advance 1s", "kill node2"]);
 
