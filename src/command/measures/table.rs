@@ -387,8 +387,9 @@ fn succeeded(run: &Reading, kinds: &[OperationKind]) -> u64 {
 /// Counts the commits in flight whose coordinator has died after a replica stored one of their
 /// intents (provisional writes).
 fn orphaned_commits(run: &Reading) -> Option<f64> {
-    let has_intent =
-        |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
+    let has_intent = |request: &InFlightReport| {
+        request.crashed_with_intent || request.intents.iter().any(|intent| !intent.nodes.is_empty())
+    };
     let requests = run.cluster.inspect().requests_in_flight();
     Some(requests.iter().filter(|request| request.is_orphan && has_intent(request)).count() as f64)
 }

@@ -16,6 +16,7 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down.
     pub fn kill(&mut self, name: &str) -> Result<(), Error> {
         let id = self.changes.prepare_crash(&self.world, name)?;
+        self.replies.before_crash(&self.world, id);
         self.world.crash(id, Crash::Kill, &mut self.observers);
         Ok(())
     }
@@ -113,6 +114,7 @@ impl FaultInjection for Cluster {
 
     fn cut_power(&mut self, name: &str) -> Result<PowerLossReport, Error> {
         let id = self.changes.prepare_crash(&self.world, name)?;
+        self.replies.before_crash(&self.world, id);
         // A store records a boot id only while it acknowledges unsynced writes.
         let syncs_always = self.world.hosts.store(id).is_some_and(|store| store.boot().is_none());
         let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;

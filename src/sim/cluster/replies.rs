@@ -9,11 +9,11 @@
 //! stopped:  leave_in_flight --> in_flight --insert--> ended --> take_ended
 //! ```
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, KeyWrite};
+use kvsim_core::types::{Key, KeyWrite, NodeId};
 
 use super::history::SimHistory;
 use crate::api::{
@@ -30,6 +30,8 @@ pub(super) struct Replies {
     /// The requests of stopped commands. There are few, because a command limits how many it has in
     /// flight, and each has a timeout.
     in_flight: BTreeMap<OperationId, StoppedRequest>,
+    /// The commits among them whose coordinator held one of their intents when it crashed.
+    crashed_with_intent: BTreeSet<OperationId>,
     /// Stopped requests that have ended since.
     ended: VecDeque<(StoppedRequest, Result<OpReport, Error>)>,
     /// The oldest request that the running command has left in flight.
@@ -107,6 +109,7 @@ impl Replies {
                 self.ready.insert(id, Box::new(answer));
             }
             Some(request) => {
+                self.crashed_with_intent.remove(&id);
                 history.on_answer(id, &answer, world.now);
                 self.ended.push_back((request, answer));
             }
@@ -117,8 +120,24 @@ impl Replies {
     pub(super) fn describe_in_flight(&self, world: &World, trace: &Trace) -> Vec<InFlightReport> {
         self.in_flight
             .iter()
-            .filter_map(|(id, request)| describe_request(world, trace, *id, request))
+            .filter_map(|(id, request)| {
+                let report = describe_request(world, trace, *id, request)?;
+                let crashed_with_intent = self.crashed_with_intent.contains(id);
+                Some(InFlightReport { crashed_with_intent, ..report })
+            })
             .collect()
+    }
+
+    /// Looks at the intents of a coordinator that is about to crash, and then cannot be asked.
+    pub(super) fn before_crash(&mut self, world: &World, node: NodeId) {
+        let name = world.hosts.name(node);
+        for (id, request) in &self.in_flight {
+            if world.clients.open.get(id).is_some_and(|client| client.coordinator == node)
+                && intents(world, request).iter().any(|intent| intent.nodes.contains(&name))
+            {
+                self.crashed_with_intent.insert(*id);
+            }
+        }
     }
 }
 
@@ -130,14 +149,6 @@ fn describe_request(
     request: &StoppedRequest,
 ) -> Option<InFlightReport> {
     let coordinator = world.clients.open.get(&id)?.coordinator;
-
-    let mut intents = Vec::new();
-    if let KeyAction::Transaction(transaction) = &request.action {
-        for (key, write) in &transaction.writes {
-            intents.push(intents_of(world, key, write));
-        }
-    }
-    intents.sort_by(|a, b| a.key.cmp(&b.key));
 
     let transaction = match &request.sender {
         Some(RequestSender::Commit(txn_name)) => Some(txn_name.clone()),
@@ -154,8 +165,21 @@ fn describe_request(
         coordinator: world.hosts.name(coordinator),
         is_orphan: !owes_answer && !world.faults.is_paused(coordinator),
         phase: trace.phases(id).pop().map(|last| last.phase.name()),
-        intents,
+        intents: intents(world, request),
+        crashed_with_intent: false,
     })
+}
+
+/// Lists where the intents of a commit are, by key.
+fn intents(world: &World, request: &StoppedRequest) -> Vec<IntentReport> {
+    let mut intents = Vec::new();
+    if let KeyAction::Transaction(transaction) = &request.action {
+        for (key, write) in &transaction.writes {
+            intents.push(intents_of(world, key, write));
+        }
+    }
+    intents.sort_by(|a, b| a.key.cmp(&b.key));
+    intents
 }
 
 /// Lists the replicas of `key` that hold `write` as an intent (a transaction's pending write), and

@@ -404,8 +404,9 @@ fn exercise_can_fix_the_arguments_of_a_command() {
 /// The student's `goto` may stop in any phase that has intents, before the decision or after it.
 #[test]
 fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
-    for (moment, balances) in [("20.5s", "ann = 100\nbob = 100"), ("20.8s", "ann = 90\nbob = 110")]
-    {
+    let (aborted, committed) = ("ann = 100\nbob = 100", "ann = 90\nbob = 110");
+    // At 20.32 s, only the coordinator has the intents.
+    for (moment, balances) in [("20.32s", aborted), ("20.5s", aborted), ("20.8s", committed)] {
         let output = played(&format!("lesson 17; c; commit; goto {moment}; kill node2"));
         let (_, end) = output.split_once("=> Solved.").unwrap();
         assert!(end.contains(balances), "{output}");

@@ -54,6 +54,9 @@ pub struct InFlightReport {
     pub phase: Option<&'static str>,
     /// For each key that a transaction writes, the replicas that have its intent so far.
     pub intents: Vec<IntentReport>,
+    /// True if the coordinator itself held one of them when it crashed.
+    #[serde(skip)]
+    pub crashed_with_intent: bool,
 }
 
 /// The replicas that hold a transaction's *intent*, its pending write, for one key.
