@@ -21,7 +21,7 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
         "kill node1; restart node1",
     ),
     ("kill node3; kill node2", "kill node2; kill node4"),
-    ("put pear 1 --consistency 1", "put apple v3 --consistency quorum"),
+    ("put apple 1 --consistency 1", "put apple v3 --consistency quorum"),
     (
         "kill node3; put apple 2; restart node3; get apple --via node3 --consistency one",
         "kill node2; put apple 2; restart node2; get apple --via node2",
