@@ -210,7 +210,11 @@ impl RebalanceChecker {
                 wrong("that the old replicas still serve reads", "that only the new ones do")
             }
             (Some(owners), None) => {
-                let (having, needed) = shortfall(copy.level, &owners, holds)?;
+                let (having, needed) = shortfall(copy.level, &owners, &holds)?;
+                // A discard may arrive after those owners have handed the range on.
+                let (newest, _) = self.chain.last_key_value()?;
+                let serving = self.write_sets(*newest, copy.key.token()).next()?;
+                shortfall(copy.level, &serving, &holds)?;
                 wrong(&format!("it on {having} of {} replicas", owners.len()), &needed.to_string())
             }
         }

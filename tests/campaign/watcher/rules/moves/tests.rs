@@ -103,6 +103,22 @@ fn drop_requires_durable_receivers() {
     assert_eq!(checker.dropped, 4);
 }
 
+/// A discard may arrive long after it was sent, when the new owners of that time have handed the
+/// range on.
+#[test]
+fn late_drop_is_judged_by_the_owners_that_serve_reads() {
+    let key = Key::new(*b"key").unwrap();
+    let copy = claim(&key);
+    let mut checker = begin(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
+    let successors = |node: NodeId| node.0 >= 5;
+
+    checker.insert(&record(7, &[3, 4], Some((Stage::Copying, &[5, 6]))));
+    assert_eq!(invariants(checker.on_dropped(&copy, successors)), ["MOVE-3"], "may yet abort");
+    checker.insert(&record(10, &[5, 6], None));
+    assert_eq!(checker.on_dropped(&copy, successors), None);
+    assert_eq!(invariants(checker.on_dropped(&copy, |node| node.0 == 5)), ["MOVE-3"], "too few");
+}
+
 #[test]
 fn quorum_data_must_reach_new_quorum() {
     let mut checker = begin(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
