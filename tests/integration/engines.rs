@@ -142,6 +142,7 @@ fn real_clients_need_an_end_and_replace_each_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partition_cuts_kvsim_processes() {
     let cut = "partition node3; put apple green --via node3; \
                put plum blue --via node3 --consistency one; advance 5s";

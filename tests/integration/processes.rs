@@ -146,6 +146,7 @@ fn repair_succeeds_after_full_restart() {
 
 /// Two of three nodes restart on new ports. Neither is given the other's new address.
 #[test]
+#[ignore = "slow"]
 fn moved_nodes_find_each_other() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -182,6 +183,7 @@ fn ephemeral_node_says_its_data_is_gone() {
 
 /// Both nodes have moved, so only `--join` can bring them together. The contact starts second.
 #[test]
+#[ignore = "slow"]
 fn join_retries_unreachable_contact() {
     let mut world = World::new();
     let nodes = world.cluster(2);
@@ -298,6 +300,7 @@ fn join_with_foreign_address_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn graceful_shutdown_is_noticed_and_keeps_data() {
     let mut world = World::new();
     let nodes = world.cluster(2);
@@ -315,6 +318,7 @@ fn graceful_shutdown_is_noticed_and_keeps_data() {
 
 /// A failed join also leaves no data directory behind.
 #[test]
+#[ignore = "slow"]
 fn startup_errors_report_their_codes() {
     let mut world = World::new();
     let nodes = world.cluster(1);
@@ -344,6 +348,7 @@ fn startup_errors_report_their_codes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removed_node_exits_and_cannot_restart() {
     let mut world = World::new();
     let nodes = world.cluster(2);

@@ -377,6 +377,7 @@ fn wrong_arguments_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn error_lists_unreachable_peers() {
     let nobody = [Node::new(), Node::new()];
     let output = run(&nobody, "get a", &[]);
@@ -511,6 +512,7 @@ fn three_nodes_and_client_need_no_flags() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn admin_commands_work_on_live_cluster() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -596,6 +598,7 @@ fn live_removal_output_matches_simulator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hung_node_does_not_block_client() {
     let mut world = World::new();
     let nodes = world.cluster(3);

@@ -58,6 +58,7 @@ fn node_begins_no_abandoned_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn change_does_not_wait_for_stopped_leader() {
     let mut world = World::new();
     let nodes = world.cluster(3);

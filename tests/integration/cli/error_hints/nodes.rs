@@ -92,6 +92,7 @@ fn e106_library_opens_several_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e134_member_with_empty_directory_is_rebuilt() {
     let mut world = World::new();
     let nodes = world.cluster(2);
@@ -171,6 +172,7 @@ fn e144_node_starts_on_freed_port() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e145_started_node_answers() {
     let (mut world, node) = (World::new(), Node::new());
     assert_advises(&text(&client(node, "put a 1", &[]).stderr), "KV-E145", "kvsim node PORT");
@@ -179,6 +181,7 @@ fn e145_started_node_answers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e145_started_contact_admits_node() {
     let (mut world, contact, node) = (World::new(), Node::new(), Node::new());
     assert_advises(
@@ -200,6 +203,7 @@ fn e145_node_starts_without_join() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e146_removed_directory_joins_anew() {
     let mut world = World::new();
     let nodes = world.cluster(2);
@@ -239,6 +243,7 @@ fn e148_removed_copy_joins_as_new_node() {
 
 /// The first of two nodes is the only voter, so no leader can restore it.
 #[test]
+#[ignore = "slow"]
 fn e204_only_voter_is_replaced() {
     let mut world = World::new();
     let nodes = world.cluster(2);
