@@ -84,6 +84,7 @@ fn node_opens_its_directories() {
             assert_eq!(["key2", "brief", "junk0"].map(|key| get(node, key)), [None, None, None]);
             assert_eq!(put(node, "key0", "value0"), 200);
             world.terminate(node);
+            world.await_exit(node);
         }
     }
 }
