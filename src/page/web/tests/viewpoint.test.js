@@ -1,11 +1,7 @@
 // The moves of the viewer in time. These tests need no browser.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
-import { runnerImport } from "vite";
-
-const source = fileURLToPath(new URL("../src/model/viewpoint.ts", import.meta.url));
-const { after, hasTravelled, isPlaying } = (await runnerImport(source)).module;
+import { after, hasTravelled, isPlaying } from "../src/model/viewpoint.ts";
 
 const LIVE = { mode: "following", clock: "running" };
 const ARRIVE = { type: "arrive", canRun: true };
