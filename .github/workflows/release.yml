@@ -13,7 +13,7 @@ defaults:
 
 env:
   # The toolchain of test.yml.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   test:

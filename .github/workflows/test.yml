@@ -16,7 +16,7 @@ concurrency:
 
 env:
   # The rust-version of Cargo.toml. A newer clippy would bring new warnings.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   test:

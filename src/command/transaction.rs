@@ -291,24 +291,22 @@ impl CommitAttempt {
         error: &Error,
         cause: Diagnostic,
     ) -> Diagnostic {
-        let summary;
-        let hint;
-        if error.code() == ErrorCode::ConditionFailed {
+        let (summary, hint) = if error.code() == ErrorCode::ConditionFailed {
             // Another repeat would fail the same condition, so the transaction is not kept.
-            summary = "was not repeated";
-            hint = String::from(
+            let hint = String::from(
                 "its earlier commit or another client has changed that key, so read its keys in \
                  a new transaction, and redo it only if they lack its writes and no other \
                  client writes them (see `kvsim guide transactions`)",
             );
+            ("was not repeated", hint)
         } else {
             self.keep_for_repeat(backend);
-            summary = "its repeat has failed";
-            hint = match &cause.hint {
+            let hint = match &cause.hint {
                 Some(remedy) => format!("{remedy}, then {}", self.repeat_hint()),
                 None => self.repeat_hint(),
             };
-        }
+            ("its repeat has failed", hint)
+        };
 
         let message =
             format!("{} may have committed already, and {summary}: {}", self.name, cause.message);

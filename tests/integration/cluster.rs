@@ -1,8 +1,6 @@
 //! Tests of the simulated cluster: ring changes under load, node failures, crashes, reopening and
 //! determinism. All run in virtual time. A failing seed can be replayed alone.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod aborted_joins;
 mod basics;
 mod cache_misses;

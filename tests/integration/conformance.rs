@@ -1,8 +1,6 @@
 //! One suite for every backend: a map, the simulated cluster, kvsim's processes, etcd, Valkey and
 //! Redis. A backend lists the features that it offers, and [`assert_conforms`] chooses the checks.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 mod engines;
 mod map;
 mod output;

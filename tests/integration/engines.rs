@@ -4,7 +4,6 @@
 //! the stores and runs these tests too. They assert counts, never times.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 mod accounts;
 mod addresses;

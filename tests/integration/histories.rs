@@ -1,8 +1,6 @@
 //! History files: those that Jepsen recorded validate the checker, and those that kvsim saves must
 //! read back.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot read a history must say so")]
-
 pub(crate) mod reader;
 
 use std::collections::BTreeSet;

@@ -1,7 +1,6 @@
 //! Tests `kvsim node` over HTTP, with real processes and real files.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 mod client;
 mod clock;

@@ -7,7 +7,6 @@
 //! memory and the clock stands still, so a schedule plays the same again (`play`).
 
 #![cfg(shuttle)]
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
 mod clients;
 mod node;

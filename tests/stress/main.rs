@@ -6,8 +6,6 @@
 //! each time: every part of a row draws from a seed of its own. Only when a kill comes is the
 //! machine's choice.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its row")]
-
 mod bit_rot;
 mod crash_harness;
 mod crash_points;

@@ -539,9 +539,9 @@ impl TopologyRecord {
     fn encode(&self) -> Vec<u8> {
         let bytes = if has_zones(&self.members) || has_zones(self.next_members()) {
             let zones: Vec<&Zone> = self.all_members().map(|member| &member.zone).collect();
-            postcard::to_stdvec(&(self, zones))
+            postcard::to_vec(&(self, zones))
         } else {
-            postcard::to_stdvec(self)
+            postcard::to_vec(self)
         };
         bytes.expect("a record of plain numbers, text and lists")
     }

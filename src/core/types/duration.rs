@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn is_serialized_as_its_microseconds() {
         assert_eq!(
-            postcard::to_stdvec(&Duration::SECOND).unwrap(),
-            postcard::to_stdvec(&1_000_000_u64).unwrap()
+            postcard::to_vec(&Duration::SECOND).unwrap(),
+            postcard::to_vec(&1_000_000_u64).unwrap()
         );
     }
 }

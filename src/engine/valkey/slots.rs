@@ -101,7 +101,8 @@ impl SlotMap {
     /// Returns the map of one shard that has all slots. The first of `nodes` is its primary.
     fn from_shard(nodes: Vec<Endpoint>) -> SlotMap {
         let replicas = Some(nodes.len());
-        let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone(), epoch: 0 }];
+        let all_slots = 0..=SLOTS - 1;
+        let shards = vec![Shard { slots: vec![all_slots], nodes: nodes.clone(), epoch: 0 }];
         SlotMap { members: nodes, shards, is_ok: true, replicas, migrating: BTreeMap::new() }
     }
 

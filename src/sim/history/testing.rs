@@ -11,7 +11,7 @@ pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> Rec
     RecordedOp {
         client: 0,
         node: None,
-        key: [b'k'].into(),
+        key: (*b"k").into(),
         action,
         outcome,
         is_unavailable: outcome != OpStatus::Ok,

@@ -1,8 +1,6 @@
 //! Compares the counts of `show` and the outcome of `dump` with real requests, under every kind of
 //! fault.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};

@@ -1,8 +1,6 @@
 //! `balance` and `plan`, compared with what the cluster then does. The golden scripts `balance` and
 //! `planning` pin their text.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::process::Output;
 
 use kvsim::command::Response;

@@ -1,8 +1,6 @@
 //! A bank whose clerk ignores every error, and commits whatever has happened. The accounts must
 //! keep their sum.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::ops::Range;
 
 use kvsim_core::types::rng::Rng;

@@ -1,7 +1,5 @@
 //! The two commands that draw conclusions, `sweep` and `config`, against what the runs really did.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::sync::{Arc, Mutex};
 
 use kvsim::command::split::statements;

@@ -1,7 +1,5 @@
 //! The course as a whole: undoing moves, remembering solved lessons, and the ending.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::path::Path;
 

@@ -5,7 +5,6 @@
 //! `every_code_has_a_trial`.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 mod directories;
 mod nodes;

@@ -1,7 +1,5 @@
 //! File access restrictions for scripts and lessons, and the `dump` file.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

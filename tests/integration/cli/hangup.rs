@@ -2,7 +2,6 @@
 //! loss.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -1,7 +1,5 @@
 //! Homework: the file that `save` writes in a lesson, its grades, and the handout.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 
 use serde_json::{Value, json};

@@ -1,8 +1,6 @@
 //! Lessons in the terminal, and grading. `ui.rs` plays the same solutions through the browser's
 //! server.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::{fs, slice};
 
 use kvsim::command::grammar::{SPECS, find as find_spec};

@@ -1,7 +1,5 @@
 //! The table of measures, read from clusters that have run a script.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use kvsim::command::measures::{MEASURES, Reading, Role, Unit, find};
 use kvsim::command::split::statements;
 use kvsim::command::{Response, execute, parse};

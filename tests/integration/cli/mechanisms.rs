@@ -1,7 +1,5 @@
 //! The settings `phi`, `hints` and `repair`, with which a lab isolates one mechanism.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{ClusterConfig, PHI_THRESHOLDS};

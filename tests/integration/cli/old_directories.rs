@@ -1,7 +1,6 @@
 //! Every front end refuses a directory of an older kvsim, and changes no byte in it.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot prepare its files must say so")]
 
 use std::fs;
 use std::path::Path;

@@ -1,7 +1,5 @@
 //! Under default settings, kvsim neither loses nor leaks the user's data.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::path::Path;
 

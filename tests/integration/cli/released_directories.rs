@@ -13,7 +13,6 @@
 //! 4. It put `ann` and `bob` in a transaction.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot prepare its files must say so")]
 
 use std::collections::BTreeMap;
 use std::fs;

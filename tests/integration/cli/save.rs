@@ -1,7 +1,5 @@
 //! `save`, `--save` and `source`: the files, and what a recording says of its session.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;

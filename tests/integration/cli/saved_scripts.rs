@@ -1,7 +1,5 @@
 //! A script as an editor saves it runs like a clean one.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 
 use crate::cli::{kvsim, text};

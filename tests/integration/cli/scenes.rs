@@ -1,7 +1,5 @@
 //! The pictures of lessons: `# scene:`, `# headline:` and `# clients:`, and what a step records.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 
 use kvsim::repl::lessons::{ChapterStep, lessons};

@@ -1,7 +1,5 @@
 //! `config` and `clients stop`.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::path::Path;
 
 use kvsim::command::numbers::grouped;

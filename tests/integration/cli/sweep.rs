@@ -1,8 +1,6 @@
 //! `kvsim sweep`, and `sweep` at the prompt. The wording of the results is in the golden script
 //! `sweep`, and their truth is tested in `experiments`.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Output;

@@ -2,7 +2,6 @@
 //! the page itself in a browser.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

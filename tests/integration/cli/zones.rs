@@ -1,8 +1,6 @@
 //! Zones in flags, data directories and saved files. The scripts `zones`, `zone_changes` and
 //! `zone_mistakes` show the output of the commands.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;

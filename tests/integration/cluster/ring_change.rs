@@ -1,8 +1,6 @@
 //! Ring changes on real replicas with in-memory files. Messages are lost, duplicated and reordered,
 //! and nodes stop responding.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on must say so")]
-
 mod silence;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,6 @@
 //! taken.
 
 #![cfg(unix)]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 use std::process::{Command, Output};
 

@@ -1,7 +1,5 @@
 //! Every call of the embedded library, and the errors each can meet.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::time::Duration;
 
 use kvsim::{Error, KeyValueStore, Level};

@@ -2,8 +2,6 @@
 //! store refuses their calls, and they cannot make it hang. `src/core/embedded/tests/bank.rs` mixes
 //! these at random.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{LazyLock, Mutex, mpsc};
 use std::thread;

@@ -1,7 +1,5 @@
 //! Tests for reopening a store on a directory, and for directories that must be refused.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

@@ -5,8 +5,6 @@
 //! The logs are read through files of the test's own. Bytes that wait in the process are not there;
 //! only what was written to the operating system is.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};

@@ -1,7 +1,5 @@
 //! The example `visits` is killed in the middle and started again.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::env;
 use std::io::{BufRead, BufReader, Lines};
 use std::path::Path;

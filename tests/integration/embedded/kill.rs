@@ -1,8 +1,6 @@
 //! Kills a writing process with `kill -9` at twenty moments. Every acknowledged write must be
 //! present when the directory is reopened.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::collections::BTreeMap;
 use std::env;
 use std::io::{BufRead, BufReader, Write};

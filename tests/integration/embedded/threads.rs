@@ -2,8 +2,6 @@
 //! fail, and the history of each key must be linearizable. Acknowledged writes must survive a
 //! reopen.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Barrier;

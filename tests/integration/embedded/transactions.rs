@@ -1,8 +1,6 @@
 //! Transactions of the library, among threads and across `kill -9`. `embedded/open/tests.rs`
 //! crashes them at every step.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -1,7 +1,5 @@
 //! Tests for atomic updates of one key, including updates from many threads during ring changes.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;

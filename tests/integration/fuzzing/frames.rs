@@ -144,7 +144,7 @@ fn topology(supply: &mut Supply<'_>) -> Option<Topology> {
     let mut record = record(supply);
     let next = record.change.iter_mut().flat_map(|(_, members)| members);
     record.members.iter_mut().chain(next).for_each(|member| member.vnodes = member.vnodes.min(3));
-    Topology::decode(&postcard::to_stdvec(&record).expect("numbers, text and lists"))
+    Topology::decode(&postcard::to_vec(&record).expect("numbers, text and lists"))
 }
 
 fn key(supply: &mut Supply<'_>) -> Key {

@@ -36,13 +36,11 @@ pub fn judge_one(bytes: &[u8]) {
     match supply.below(4) {
         0 => drop(Node::new(1).hears(2, &sealed(supply.0))),
         1 => {
-            let made = postcard::to_stdvec(&record(&mut supply)).expect("numbers, text and lists");
+            let made = postcard::to_vec(&record(&mut supply)).expect("numbers, text and lists");
             let changed = damaged(&made, &mut supply);
             let read = TopologyRecord::decode(&changed);
             assert!(
-                read.is_none_or(
-                    |read| postcard::to_stdvec(&read).is_ok_and(|again| again == changed)
-                )
+                read.is_none_or(|read| postcard::to_vec(&read).is_ok_and(|again| again == changed))
             );
         }
         2 => {
@@ -224,7 +222,7 @@ fn is_planned(topology: &Topology, token: Token) {
 
 /// A record with any figures, and what damage makes of its bytes.
 fn made_topology(supply: &mut Supply<'_>) {
-    let bytes = postcard::to_stdvec(&record(supply)).expect("numbers, text and lists");
+    let bytes = postcard::to_vec(&record(supply)).expect("numbers, text and lists");
     topology(&bytes);
     topology(&damaged(&bytes, supply));
 }
@@ -256,7 +254,7 @@ fn members(supply: &mut Supply<'_>) -> Vec<Member> {
 
 /// A ballot is read as it was written; what damage makes of it is none, or exactly one.
 fn made_ballot(supply: &mut Supply<'_>) {
-    let made = postcard::to_stdvec(&record(supply)).expect("numbers, text and lists");
+    let made = postcard::to_vec(&record(supply)).expect("numbers, text and lists");
     let topology = Topology::decode(&made).map(Arc::new);
     let accepted = topology.map(|topology| AcceptedTopology {
         term: supply.number(),

@@ -1,7 +1,5 @@
 //! `kvsim client` against real node processes: routing, unreachable nodes, and JSON output.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, UdpSocket};

@@ -1,7 +1,5 @@
 //! How new nodes become one cluster: undecided nodes, and `kvsim client` as it founds and joins.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::process::Stdio;
 use std::thread;

@@ -61,7 +61,7 @@ impl HardState {
             .accepted
             .as_ref()
             .map(|accepted| (accepted.term, accepted.topology.encode(), accepted.former.clone()));
-        postcard::to_stdvec::<EncodedHardState>(&(self.term, self.vote, accepted))
+        postcard::to_vec::<EncodedHardState>(&(self.term, self.vote, accepted))
             .expect("plain numbers and bytes")
     }
 

@@ -82,9 +82,9 @@ impl<'a> Gossip<'a> {
         // Leave space for the checksum, which is filled in below.
         bytes.resize(PREFIX, 0);
 
-        let mut bytes =
-            postcard::to_extend(&(&self.head, updates, &self.names, &self.wants), bytes)
-                .expect("numbers, names and lists always encode into a vector");
+        let content = (&self.head, updates, &self.names, &self.wants);
+        postcard::serialize_with_flavor(&content, &mut bytes)
+            .expect("numbers, names and lists always encode into a vector");
 
         let checksum = xxh3_64(&bytes[PREFIX..]).to_le_bytes();
         bytes[1..PREFIX].copy_from_slice(&checksum);

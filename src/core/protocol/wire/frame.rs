@@ -4,6 +4,8 @@
 //! | "KVW" (3) | version (1) | kind (1) | length (4) | content (length) | checksum (8) |
 //! ```
 
+use std::convert::Infallible;
+
 use postcard::ser_flavors::Flavor;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -155,7 +157,8 @@ fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameE
     into.extend_from_slice(&MAGIC);
     // The zeros are a placeholder for the length, which is filled in after encoding.
     into.extend_from_slice(&[VERSION, C::KIND, 0, 0, 0, 0]);
-    if postcard::to_io(content, &mut *into).is_err() || into.len() - content_start > C::MAX_BYTES {
+    let is_encoded = postcard::serialize_with_flavor(content, &mut *into).is_ok();
+    if !is_encoded || into.len() - content_start > C::MAX_BYTES {
         into.truncate(start);
         return Err(FrameError::TooLong);
     }
@@ -182,20 +185,26 @@ fn decode<C: FrameContent>(bytes: &[u8]) -> Result<C, FrameError> {
 /// ones.
 struct CompareWith<'a>(&'a [u8]);
 
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[error("the bytes differ")]
+struct Differs;
+
 impl Flavor for CompareWith<'_> {
     /// `true` if no expected byte is left over.
     type Output = bool;
+    type PushError = Differs;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Differs> {
         self.try_extend(&[byte])
     }
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0 = self.0.strip_prefix(bytes).ok_or(postcard::Error::SerializeBufferFull)?;
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Differs> {
+        self.0 = self.0.strip_prefix(bytes).ok_or(Differs)?;
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<bool> {
+    fn finalize(self) -> Result<bool, Infallible> {
         Ok(self.0.is_empty())
     }
 }

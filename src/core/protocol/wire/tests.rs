@@ -108,16 +108,16 @@ fn samples_cover_every_variant() {
     let mut said = vec![Vec::new(); 6];
 
     for envelope in envelopes() {
-        said[0].push(postcard::to_stdvec(&envelope.request_id).unwrap());
+        said[0].push(postcard::to_vec(&envelope.request_id).unwrap());
         match &envelope.body {
-            Body::Request(request) => said[1].push(postcard::to_stdvec(request).unwrap()),
-            Body::Answer(Ok(reply)) => said[2].push(postcard::to_stdvec(reply).unwrap()),
-            Body::Answer(Err(refusal)) => said[3].push(postcard::to_stdvec(refusal).unwrap()),
+            Body::Request(request) => said[1].push(postcard::to_vec(request).unwrap()),
+            Body::Answer(Ok(reply)) => said[2].push(postcard::to_vec(reply).unwrap()),
+            Body::Answer(Err(refusal)) => said[3].push(postcard::to_vec(refusal).unwrap()),
             Body::RolledBack { .. } => {}
             Body::Agent(message) => {
-                said[4].push(postcard::to_stdvec(message).unwrap());
+                said[4].push(postcard::to_vec(message).unwrap());
                 if let agent::AgentMessage::Election(message) = message {
-                    said[5].push(postcard::to_stdvec(message).unwrap());
+                    said[5].push(postcard::to_vec(message).unwrap());
                 }
             }
         }
@@ -143,7 +143,7 @@ fn samples_cover_every_variant() {
 /// truncated.
 fn variants<T: DeserializeOwned>() -> u8 {
     let is_known = |tag: &u8| {
-        !matches!(postcard::from_bytes::<T>(&[*tag]), Err(postcard::Error::SerdeDeCustom))
+        !matches!(postcard::from_bytes::<T>(&[*tag]), Err(postcard::DeserializerError::Custom(_)))
     };
     (0..).take_while(is_known).count() as u8
 }
@@ -256,7 +256,7 @@ fn forged_lengths_are_handled_safely() {
         let (kind, content) = content(&frame);
         for at in 0..content.len() {
             for claim in [1 << 16, 1 << 32, u64::MAX] {
-                let claim = postcard::to_stdvec(&claim).unwrap();
+                let claim = postcard::to_vec(&claim).unwrap();
                 judge(kind, &[&content[..at], &claim, &content[at + 1..]].concat());
             }
             let padded = [&content[..at], &[content[at] | 0x80, 0], &content[at + 1..]].concat();
@@ -274,7 +274,7 @@ fn forged_lengths_are_handled_safely() {
 #[test]
 fn decode_enforces_key_and_topology_limits() {
     for length in [1, Key::MAX_LEN] {
-        let bytes = postcard::to_stdvec(&key(length)).unwrap();
+        let bytes = postcard::to_vec(&key(length)).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok(key(length)));
     }
     for length in [0, Key::MAX_LEN + 1] {
@@ -282,14 +282,12 @@ fn decode_enforces_key_and_topology_limits() {
             Key::new(vec![0; length]),
             Err(LimitError::Key { len: length, max: Key::MAX_LEN })
         );
-        assert!(
-            postcard::from_bytes::<Key>(&postcard::to_stdvec(&vec![0; length]).unwrap()).is_err()
-        );
+        assert!(postcard::from_bytes::<Key>(&postcard::to_vec(&vec![0; length]).unwrap()).is_err());
     }
     let topology = samples::topology();
     let mut record = topology.encode();
     record[1] = 0;
-    let bytes = postcard::to_stdvec(&record).unwrap();
+    let bytes = postcard::to_vec(&record).unwrap();
 
     assert!(postcard::from_bytes::<crate::ring::topology::Topology>(&bytes).is_err(), "no copies");
 }
@@ -300,7 +298,7 @@ fn invalid_messages_fail_encode_and_decode() {
     for body in samples::unsound() {
         let envelope = envelope_with(body);
         assert_eq!(envelope.encode(&mut bytes), Err(FrameError::Unsound), "{envelope:?}");
-        let content = postcard::to_stdvec(&envelope).unwrap();
+        let content = postcard::to_vec(&envelope).unwrap();
         assert_eq!(
             flaw(&sealed(Envelope::KIND, &content)),
             Some(FrameError::Unsound),
@@ -320,7 +318,7 @@ fn invalid_messages_fail_encode_and_decode() {
     for book in books.map(PeerList) {
         assert_eq!(book.encode(&mut bytes), Err(FrameError::Unsound), "{book:?}");
         assert_eq!(
-            flaw(&sealed(PeerList::KIND, &postcard::to_stdvec(&book).unwrap())),
+            flaw(&sealed(PeerList::KIND, &postcard::to_vec(&book).unwrap())),
             Some(FrameError::Unsound),
             "{book:?}"
         );

@@ -107,11 +107,7 @@ impl ProcessClock {
         let next_word = |last: u64| wall_word.max(last.saturating_add(1));
         // Relaxed suffices: updates to one atomic are totally ordered, and a thread that learns of
         // another's write has synchronised with it by other means.
-        let result = self
-            .last
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next_word(last)));
-        // The update never fails, and returns the previous value.
-        let (Ok(last) | Err(last)) = result;
+        let last = self.last.update(Ordering::Relaxed, Ordering::Relaxed, next_word);
         let word = next_word(last);
         Version {
             time: Time(word >> COUNTER_BITS),

@@ -18,7 +18,7 @@ fn request(ms: u64, node: &str, action: Action, outcome: OpStatus) -> RecordedOp
 }
 
 fn write(ms: u64, node: &str, outcome: OpStatus) -> RecordedOp {
-    request(ms, node, Action::Write(Some([b'1'].into())), outcome)
+    request(ms, node, Action::Write(Some((*b"1").into())), outcome)
 }
 
 fn fault(name: &str, from_ms: u64, to_ms: u64) -> HistoryFault {

@@ -2,8 +2,6 @@
 //! renamed. It is a program of its own, because this concerns whole processes, and because a forked
 //! child has to return from `main`.
 
-#![expect(clippy::unwrap_used, reason = "a call that fails fails the program")]
-
 use std::path::Path;
 use std::{env, fs};
 

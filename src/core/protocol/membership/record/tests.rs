@@ -69,7 +69,7 @@ proptest! {
             record: MemberRecord { state, ..record },
             first_hand,
         };
-        let bytes = postcard::to_stdvec(&update).unwrap();
+        let bytes = postcard::to_vec(&update).unwrap();
         prop_assert_eq!(postcard::from_bytes::<MemberUpdate>(&bytes).unwrap(), update);
     }
 }

@@ -77,8 +77,8 @@ fn invalid_content_is_rejected() {
 
 #[test]
 fn bad_count_length_or_version_is_rejected() {
-    let mut body = postcard::to_stdvec(&message().head).unwrap();
-    body.extend(postcard::to_stdvec(&(MAX_UPDATES + 1)).unwrap());
+    let mut body = postcard::to_vec(&message().head).unwrap();
+    body.extend(postcard::to_vec(&(MAX_UPDATES + 1)).unwrap());
     assert_eq!(decode(&sealed(&body)), Err(InvalidGossip::Content));
     assert_eq!(decode(&vec![VERSION; MAX_MESSAGE_BYTES + 1]), Err(InvalidGossip::TooLong));
     assert_eq!(decode(&[VERSION + 1]), Err(InvalidGossip::Version));
