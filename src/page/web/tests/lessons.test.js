@@ -78,6 +78,48 @@ pageTest("every lesson is solved without typing, and the list shows it", async (
   await assertAccessible(page);
 });
 
+/** Returns the texts of the picture that are cut off, or crossed by a wire. Runs in the page. */
+function unreadableTexts() {
+  const leaves = [...document.querySelectorAll(".scene :not(style, .message, .message *)")].filter(
+    (element) => !element.children.length && element.textContent.trim(),
+  );
+  const isCut = (element) =>
+    getComputedStyle(element).overflowX === "hidden" && element.scrollWidth > element.clientWidth;
+  const points = [...document.querySelectorAll(".wires > path:not(.tip)")].flatMap((path) =>
+    Array.from({ length: path.getTotalLength() }, (_, at) =>
+      path.getPointAtLength(at).matrixTransform(path.getScreenCTM()),
+    ),
+  );
+  const isCrossed = (element) => {
+    const text = document.createRange();
+    text.selectNodeContents(element);
+    const { left, right, top, bottom } = text.getBoundingClientRect();
+    return points.some(({ x, y }) => x > left && x < right && y > top && y < bottom);
+  };
+  const cut = [...document.querySelectorAll(".scene *")].filter(isCut);
+  return [...cut, ...leaves.filter(isCrossed)].map((element) => element.textContent);
+}
+
+for (const lesson of ["The cache", "Gossip", "Clocks", "Transactions"]) {
+  pageTest(`on a phone, the pictures of "${lesson}" can be read`, async (page, t) => {
+    await openCourse(page, t);
+    await start(page, lesson);
+    await page.setViewportSize({ width: 390, height: 844 });
+    const solutions = LESSONS.find(({ title }) => title === lesson).solutions.values();
+    for (;;) {
+      const kind = await kindOfStep(page);
+      if (kind === "Question") await page.locator(".step-text .choice").first().click();
+      if (kind === "Exercise")
+        for (const line of solutions.next().value) await button(page.locator(".step-text"), line).click();
+      if (kind === "Question" || kind === "Exercise") await verdict(page);
+      await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+      assert.deepEqual(await page.evaluate(unreadableTexts), [], kind);
+      if (!(await button(page, "Continue").count())) break;
+      await next(page);
+    }
+  });
+}
+
 pageTest("the first lesson is solved by keyboard alone", async (page, t) => {
   await openUi(page, t);
   const focused = () =>

@@ -227,6 +227,28 @@ pageTest("Help opens at its top, and the transcript's link does not cover Contin
   assert.ok(link.y >= lesson.y + lesson.height);
 });
 
+pageTest("the cross of a lost message does not cover its name", async (page, t) => {
+  await openUi(page, t, "--nodes", "6", "--replicas", "6");
+  await type(page, "partition node1,node6 | node2,node3,node4,node5; put apple red --via node6");
+  await skipTo(page, ".why", "Why?");
+  await button(page, "Why?").click();
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.locator(".arrow.cut").first().waitFor();
+  // The cross is a pseudo-element, so a point on it belongs to the arrow.
+  const covered = await page.locator(".arrow.cut span").evaluateAll(
+    (names) =>
+      names.filter((name) => {
+        name.scrollIntoView({ block: "center", inline: "center" });
+        const { left, width, top, height } = name.getBoundingClientRect();
+        const along = Array.from({ length: width - 2 }, (_, x) =>
+          document.elementFromPoint(left + 1 + x, top + height / 2),
+        );
+        return along.includes(name.parentElement);
+      }).length,
+  );
+  assert.equal(covered, 0);
+});
+
 pageTest("on a phone, the reply to a command is on the screen", async (page, t) => {
   await page.setViewportSize({ width: 390, height: 844 });
   await openSandbox(page, t);

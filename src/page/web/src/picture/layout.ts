@@ -67,6 +67,8 @@ const BANDS = Array.from({ length: 25 }, (_, i) => 8 * i).flatMap((band) => [
 ]);
 const LANE = 6;
 const WIRE_POINTS = 80;
+/** How far the wire between nodes that nearly touch may bend. At 1, its control point is the centre. */
+const FURTHER_BENDS = [0.8, 1.2, 1.6];
 const TURN = 2 * Math.PI;
 
 export const rem = (units: number) => `${units / 16}rem`;
@@ -152,13 +154,18 @@ export class Layout {
   wire(from: string, to: string): Wire {
     const [a, b] = [this.nodes.get(from)!, this.nodes.get(to)!];
     const closeness = clamp(1 - distance(a, b) / (this.circle.radius.x + this.circle.radius.y) / 0.6);
-    return connect(a, b, between(between(a, b, 0.5), this.circle.centre, 0.6 * closeness));
+    const bends = [0.6 * closeness, ...FURTHER_BENDS];
+    return connect(
+      a,
+      b,
+      bends.map((bend) => between(between(a, b, 0.5), this.circle.centre, bend)),
+    );
   }
 
   /** Returns the wire from a client to a node. */
   clientWire(client: Box, name: string): Wire {
     const node = this.nodes.get(name)!;
-    return connect(client, node, between(client, node, 0.5));
+    return connect(client, node, [between(client, node, 0.5)]);
   }
 
   /** Returns the corner nearest to a node, among those that are not `taken`. */
@@ -281,16 +288,21 @@ const pointOn = ({ centre, radius }: Circle, turn: number, stretch = 1): Point =
   y: centre.y - stretch * radius.y * Math.cos(turn * TURN),
 });
 
-/** Returns the part of a quadratic Bézier curve that lies between two boxes. */
-function connect(from: Box, to: Box, control: Point): Wire {
-  const curve = Array.from({ length: WIRE_POINTS + 1 }, (_, i) => {
-    const t = i / WIRE_POINTS;
-    return between(between(from, control, t), between(control, to, t), t);
-  });
+/** Returns the part of a curve that lies between two boxes. It has the first of `controls` that leaves such a part. */
+function connect(from: Box, to: Box, controls: Point[]): Wire {
   // The labels on the upper and the lower edge of a node stand out of it.
   const withLabels = (box: Box) => ({ ...box, width: 0.7 * box.width, height: box.height + 2 * MARGIN });
   const boxes = [from, to].flatMap((box) => ("shape" in box && box.shape !== "dot" ? [box, withLabels(box)] : box));
   const isFree = (point: Point) => !boxes.some((box) => overlap(box, { ...point, width: 0, height: 0 }, 2));
-  const free = curve.filter(isFree);
-  return free.length > 1 ? free : curve;
+  for (const control of controls) {
+    const free = bezier(from, control, to).filter(isFree);
+    if (free.length > 1) return free;
+  }
+  return bezier(from, controls[0], to);
 }
+
+const bezier = (from: Point, control: Point, to: Point): Wire =>
+  Array.from({ length: WIRE_POINTS + 1 }, (_, i) => {
+    const t = i / WIRE_POINTS;
+    return between(between(from, control, t), between(control, to, t), t);
+  });
