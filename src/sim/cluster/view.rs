@@ -231,6 +231,11 @@ impl<'a> WorldView<'a> {
         })
     }
 
+    /// Returns true while a node has yet to serve a request that had reached it by `time`.
+    pub fn has_backlog_from(&self, time: Time) -> bool {
+        self.world.hosts.values().any(|host| host.queue.has_request_from(time))
+    }
+
     /// Returns true if a trap, a fault that strikes at a chosen event, has been triggered and has
     /// yet to kill or restart its node.
     pub fn is_trap_pending(&self) -> bool {

@@ -96,6 +96,12 @@ impl RequestQueue {
         self.waiting.len()
     }
 
+    /// Returns true while a request that had arrived by `time` waits or is in service.
+    pub(crate) fn has_request_from(&self, time: Time) -> bool {
+        // The one in service arrived first.
+        self.in_service.as_ref().is_some_and(|service| service.arrived <= time)
+    }
+
     /// Returns the time for which the host has worked until `now`.
     pub(crate) fn busy_time(&self, now: Time) -> Duration {
         self.work.busy_time(now)

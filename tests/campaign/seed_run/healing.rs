@@ -34,6 +34,9 @@ impl SeedRun<'_> {
         self.cluster.rig().end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
 
+        // Work that began on a slow node ends at that pace, and holds up the queue behind it.
+        let healed_at = self.cluster.now();
+        self.wait_until(TIMEOUT, |run| !run.cluster.world_view().has_backlog_from(healed_at))?;
         // A trap may wait for a sync that began on a slow disk, which takes seconds.
         self.wait_until(TIMEOUT, |run| !run.cluster.world_view().is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;

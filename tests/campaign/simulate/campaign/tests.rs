@@ -5,7 +5,7 @@ use kvsim_campaign::profile::Profile;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{DiskCorruption, Fault, MessageEnd, MessageKind, TracedMessage};
+use kvsim_sim::api::{Capacity, DiskCorruption, Fault, MessageEnd, MessageKind, TracedMessage};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::*;
@@ -501,6 +501,34 @@ fn wiped_future_voter_leaves_a_way_out() {
         let count = stranded(nodes);
         assert_eq!(count, 0, "{nodes} nodes");
     }
+}
+
+/// The one put keeps node2 busy for five seconds, and the faults end just after it has begun.
+#[test]
+fn work_that_began_on_a_slow_node_outlasts_the_healing() {
+    let steps = vec![
+        PlanStep::Advance(Duration::SECOND),
+        PlanStep::Nemesis(NemesisOp::Fault(Fault::Slow {
+            node: "node2".to_owned(),
+            factor: 1_000.0,
+        })),
+        PlanStep::Request(PlanRequest {
+            key: "quorum1".to_owned(),
+            level: Level::Quorum,
+            via: None,
+            op: PlanOp::Put(7, None),
+        }),
+        PlanStep::Advance(Duration::from_millis(200)),
+    ];
+    let drawn = SeedPlan::draw_plain(5, Profile::Network, Some(3), 1);
+    let mut config = drawn.config;
+    config.replicas = 3;
+    config.capacity = Some(Capacity::new(200));
+    config.repair_every = None;
+    config.hints.is_on = false;
+    let only = Some(Mechanism::ReadRepair);
+    let outcome = seed_run::play(&SeedPlan { config, steps, only, outage: None, ..drawn });
+    assert_eq!(outcome.violation, None);
 }
 
 #[test]
