@@ -315,6 +315,11 @@ impl Election {
     /// Reports that the driver has synced the hard state that [`ElectionOutbox::persist`] numbered
     /// `serial`, and with it all earlier ones.
     pub(crate) fn on_durable(&mut self, now: Time, serial: u64, out: &mut ElectionOutbox) {
+        // The mark of the lost vote has replaced that hard state on disk.
+        if self.has_lost_vote {
+            return;
+        }
+
         self.sync.on_durable(serial, self.newest(), out);
         // The node's own vote and acceptance count only now that a crash cannot undo them.
         match self.role {

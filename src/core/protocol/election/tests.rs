@@ -202,3 +202,26 @@ fn node_with_lost_vote_persists_nothing() {
     assert_eq!((election.leader(), election.term()), (Some(NodeId(1)), 5));
     assert!(out.persist.is_none());
 }
+
+/// The sync of a hard state ends after the node has replaced it by the mark of a lost vote.
+#[test]
+fn late_sync_does_not_bring_back_a_lost_acceptance() {
+    let (topology, mut out) = (Arc::new(Topology::empty(3, 1)), ElectionOutbox::default());
+    let accepted = AcceptedTopology { term: 1, topology: Arc::clone(&topology), former: vec![] };
+    let state = HardState { term: 1, vote: None, accepted: Some(accepted) };
+    let (now, options) = (Time(0), ElectionOptions::default());
+    let mut election = Election::new(NodeId(2), Some(state), topology, options, now, &mut || 0);
+    let heartbeat = || Heartbeat { term: 3, committed: None };
+
+    election.on_message(now, NodeId(1), heartbeat(), &mut || 0, &mut out);
+    let (serial, _) = out.persist.take().expect("the new term");
+    election.lose_vote(&mut out);
+    election.on_durable(now, serial, &mut out);
+    election.regain_vote(now, 4, &mut || 0, &mut out);
+    election.on_message(now, NodeId(1), heartbeat(), &mut || 0, &mut out);
+
+    let Some((_, Progress { term: 4, newest })) = out.messages.pop() else {
+        panic!("no reply to the old leader");
+    };
+    assert_eq!(newest.term, 0, "its disk has accepted nothing yet");
+}
