@@ -248,6 +248,10 @@ impl Disk for TrackedDisk {
         });
         results.into_iter().collect()
     }
+
+    fn fail_sync(&self, name: &str, why: &str) {
+        let _ = self.shared.sync(name, || Err(io::Error::other(why)));
+    }
 }
 
 #[derive(Debug)]

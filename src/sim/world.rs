@@ -103,6 +103,8 @@ pub struct World {
     pub(crate) victim_rng: Rng,
     /// The time at which the cluster would [resume](real_disk#time) after a crash of the program.
     pub(crate) horizon: Time,
+    /// The reason why that time could not be saved.
+    horizon_error: Option<String>,
     /// The newest time and term in the logs, if the cluster was reopened from a data directory.
     /// They go into the nodes' random seeds, so that each session draws different numbers.
     pub(crate) reopened_after: Option<(Time, u64)>,
@@ -138,6 +140,7 @@ impl World {
             disk_rng: streams.stream("disk"),
             victim_rng: streams.stream("victims"),
             horizon: Time(0),
+            horizon_error: None,
             reopened_after: None,
             ctrl_c: CtrlCFlag::new(interrupt),
             dir,

@@ -64,6 +64,10 @@ pub trait Disk: Any + Send + Sync + std::fmt::Debug {
         Ok(())
     }
 
+    /// Counts it as a failed fsync that the file `name` could not be written. Does nothing on a
+    /// disk that does not track its files.
+    fn fail_sync(&self, _name: &str, _why: &str) {}
+
     /// Returns `true` if the data directory itself has an entry `name`.
     fn contains(&self, name: &str) -> io::Result<bool> {
         Ok(self.list("")?.iter().any(|found| found == name))

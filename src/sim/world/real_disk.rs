@@ -10,11 +10,12 @@
 //! If time went back after a crash, keys that have expired would return. So the file
 //! [`Note::Clock`] holds a *horizon* that is never behind virtual time, and a cluster that was not
 //! closed resumes there. Time does not go into the WALs, because the run would then depend on when
-//! it is saved.
+//! it is saved. If the horizon cannot be saved, the session goes on only while no value has a TTL.
 
 use kvsim_core::protocol::transaction::Phase;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::Note;
+use kvsim_core::storage::store::Store;
 use kvsim_core::types::{Duration, Time};
 
 use super::World;
@@ -48,7 +49,18 @@ impl World {
         if time > self.horizon {
             self.save_horizon(time + CLOCK_LEAD);
         }
+        if let Some(why) = &self.horizon_error {
+            self.protect_expiries(why);
+        }
         self.now = self.now.max(time);
+    }
+
+    /// Keeps the session from reporting an expiry that a crash would undo.
+    #[cold]
+    fn protect_expiries(&self, why: &str) {
+        if self.hosts.ids().filter_map(|id| self.hosts.store(*id)).any(Store::any_expires) {
+            self.dir.directory.disk.fail_sync(Note::Clock.name(), why);
+        }
     }
 
     /// Prepares for a wait until `end`, so that the horizon is saved only once.
@@ -74,13 +86,9 @@ impl World {
             return;
         }
 
-        // A cluster must serve reads even on a full disk, where the old file gives its space to the
-        // new one. A failing disk is reported when a WAL needs it.
-        let save = || directory.write_checked_note(Note::Clock, &horizon.0.to_string());
-        if let Err(StorageError::DiskFull { .. }) = save() {
-            let _ = directory.disk.remove(Note::Clock.name());
-            let _ = save();
-        }
+        // A cluster must serve reads even on a full disk, so an error alone stops nothing.
+        let saved = directory.write_checked_note(Note::Clock, &horizon.0.to_string());
+        self.horizon_error = saved.err().map(|error| error.diagnostic().message);
     }
 }
 

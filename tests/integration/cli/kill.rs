@@ -68,6 +68,36 @@ fn clock_is_saved_on_a_full_disk() {
     assert_eq!(run("get apple -q"), "(nil)\n");
 }
 
+/// Returns the output and the errors of `commands` in a session that cannot save its clock, because
+/// a directory is in the way of the new file. `before` runs while it still can.
+fn without_saving_the_clock(before: &str, commands: &str) -> (String, String) {
+    let (folder, mut child) = session_after(before);
+    fs::create_dir(folder.path().join("d/_CLOCK.tmp")).expect("a directory");
+    writeln!(child.stdin.take().expect("its input"), "{commands}").expect("a line");
+    let done = child.wait_with_output().expect("its end");
+    (text(&done.stdout), text(&done.stderr))
+}
+
+/// A crash would set time back, and bring the key back.
+#[test]
+fn no_key_expires_while_the_clock_cannot_be_saved() {
+    for (before, commands) in [
+        ("put apple red --ttl 5s", "advance 10s; get apple"),
+        ("put pear green", "advance 10s; put apple red --ttl 5ms; advance 9ms; get apple"),
+        ("put apple red --ttl 5s; kill all", "advance 10s; restart all; get apple"),
+    ] {
+        let (output, said) = without_saving_the_clock(before, commands);
+        assert!(!output.contains(r#""command":"get""#), "{commands}: {output}");
+        assert!(said.contains("cannot sync the data directory (_CLOCK"), "{commands}: {said}");
+    }
+}
+
+#[test]
+fn keys_without_a_ttl_need_no_saved_clock() {
+    let (output, said) = without_saving_the_clock("put apple red", "advance 10s; get apple");
+    assert!(output.contains(r#""value":"red""#), "{output}{said}");
+}
+
 /// A wait may purge a key that expires during it, so the clock must not resume before its end.
 #[test]
 fn kill_during_a_wait_resumes_at_its_end() {

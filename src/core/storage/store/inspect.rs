@@ -27,6 +27,11 @@ impl Store {
         self.table.lock(key.token()).get(key)?.expires
     }
 
+    /// Returns `true` if any value has a TTL.
+    pub fn any_expires(&self) -> bool {
+        self.table.lock_each().any(|shard| shard.any_expires())
+    }
+
     /// Returns how far the WAL is appended, written and synced.
     pub fn wal_progress(&self) -> WalProgress {
         self.wal.progress()

@@ -160,6 +160,11 @@ impl Shard {
         }
     }
 
+    /// Returns `true` if any entry has a TTL.
+    pub fn any_expires(&self) -> bool {
+        self.slots.any_expires()
+    }
+
     /// Returns the digest in O(1), or `None` if any entry has a TTL, a hidden key or a
     /// [lineage](crate::types::Lineage). An entry with a TTL or a lineage can change without a new
     /// version, so equal digests would not imply equal entries.
