@@ -7,6 +7,7 @@ use std::io;
 use std::net::TcpStream;
 use std::sync::{Arc, LazyLock};
 
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -19,20 +20,18 @@ static AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> =
 /// Returns the settings for an HTTP client.
 pub(crate) fn http_config() -> TlsConfig {
     let authorities = AUTHORITIES.iter().map(|authority| Certificate::from_der(authority));
-    TlsConfig::builder().root_certs(RootCerts::from(authorities)).build()
+    TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(provider())
+        .root_certs(RootCerts::from(authorities))
+        .build()
 }
 
 /// Completes the handshake with `address` up front, so that a bad certificate fails before any
 /// request is sent.
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, but ureq uses it too, and it builds everywhere"
-)]
 pub(crate) fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn Socket>> {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(AUTHORITIES.iter().cloned());
-    let config =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(provider());
     let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let config = config.with_root_certificates(authorities).with_no_client_auth();
 
@@ -41,6 +40,14 @@ pub(crate) fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn
     let mut connection = ClientConnection::new(Arc::new(config), host).map_err(io::Error::other)?;
     connection.complete_io(&mut stream)?;
     Ok(Box::new(StreamOwned::new(connection, stream)))
+}
+
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but it builds quickly and everywhere"
+)]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 impl Socket for StreamOwned<ClientConnection, TcpStream> {
