@@ -76,6 +76,7 @@ pageTest("a pasted session runs its commands, and Stop ends a long one", async (
   await button(page, "Stop").waitFor();
   // A page that was opened later offers it too.
   await page.reload();
+  await button(page, "More").click();
   await button(page, "Stop").click();
   await skipTo(page, ".answer.error", "`advance` stopped");
   assert.equal(await button(page, "Stop").count(), 0);
