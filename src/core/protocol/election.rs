@@ -61,9 +61,10 @@
 //! of the new voters has committed it.
 //!
 //! The former voters may have reached terms and epochs that no survivor knows, and their messages
-//! may still be in flight. So an appointment skips [many](APPOINTMENT_GAP) of both, like MongoDB's
-//! forced reconfiguration. Nothing prevents the former voters from electing their own leader, so
-//! they must never run again.
+//! may still be in flight. They may also have given out node ids, which gossip remembers as
+//! removed. So an appointment skips [many](APPOINTMENT_GAP) of all three, like MongoDB's forced
+//! reconfiguration. Nothing prevents the former voters from electing their own leader, so they must
+//! never run again.
 //!
 //! # Caveats
 //! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted.
@@ -125,8 +126,8 @@ impl Default for ElectionOptions {
 /// these. More are rare, but possible.
 pub const ELECTION_BOUND: Duration = Duration::from_secs(5);
 
-/// The minimum number of terms and epochs that [an appointment](self#an-appointment) skips: far
-/// more than a cluster uses while some of its nodes are down.
+/// The minimum number of terms, epochs and node ids that [an appointment](self#an-appointment)
+/// skips: far more than a cluster uses while some of its nodes are down.
 pub const APPOINTMENT_GAP: u64 = 10_000;
 
 /// The reason why a proposal was rejected. Nothing was changed or sent.
@@ -387,6 +388,8 @@ impl Election {
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
         let mut record = TopologyRecord { epoch, voters, ..self.committed.record().clone() };
+        // Ids skip the plain gap. Scaled by an id, they would overflow after a few appointments.
+        record.next_node = NodeId(record.next_node.0.saturating_add(APPOINTMENT_GAP as u32));
 
         let next_ring_has_voter =
             record.next_members().iter().any(|member| record.voters.contains(&member.id));

@@ -176,6 +176,39 @@ fn appointment_is_above_all_that_the_dead_have_done() {
     assert_sound(&mut cluster);
 }
 
+/// node2 has heard by gossip that the joiner was removed, but has none of the topologies that gave
+/// it its id. A later node with that id would take the removal for its own, and serve nothing.
+#[test]
+fn appointment_skips_the_ids_of_missed_joins() {
+    let mut cluster = cluster_of(2, with_replicas(3, 5));
+    fill(&mut cluster, 10);
+    cluster.advance(Duration::SECOND);
+    cluster.kill("node2").unwrap();
+    let aborted = cluster.world_view().topology.record().next_node;
+    cluster.add_node("aborted", 1.0).unwrap_err();
+
+    // `restart` would wait until node2 has fetched the topology.
+    cluster.start_admin(AdminCommand::Restart { name: "node2".to_owned() }).unwrap();
+    let has_heard = |cluster: &Cluster| {
+        cluster.world_view().hosts.agent(NodeId(2)).unwrap().membership().is_removed(aborted)
+    };
+    while !has_heard(&cluster) {
+        assert!(cluster.step());
+    }
+    cluster.kill("node1").unwrap();
+    cluster.advance(Duration::SECOND);
+    let known = cluster.world_view().hosts.topology_at(NodeId(2)).unwrap();
+    assert_eq!(known.record().next_node, aborted, "node2 has missed the join");
+
+    cluster.force_remove_node("node1").unwrap();
+    cluster.add_node("node3", 1.0).unwrap();
+    cluster.advance(Duration::from_secs(5));
+    let all_via_node3 = RequestOptions::default().via("node3").level(Level::All);
+    cluster.put("apple", "red", &all_via_node3).unwrap();
+    assert_filled(&mut cluster, 10);
+    assert_sound(&mut cluster);
+}
+
 /// The keys would come back. The operator's rule forbids that, and the hint is the way out.
 #[test]
 fn survivors_must_know_the_last_clear() {

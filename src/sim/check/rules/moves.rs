@@ -21,7 +21,7 @@ pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<Violat
         let found = format!("epoch {}", next.epoch.0);
         return Some(violation(last, Invariant::Elect1, found, last.epoch.0 + 1));
     }
-    // Node ids are never reused. But the survivor may have missed a join that took an id.
+    // Node ids are never reused. But of two appointments, the second may skip from a lower id.
     if next.next_node < last.next_node && !is_appointment {
         let found = format!("the next node id {}", next.next_node.0);
         let expected = format!("at least {}", last.next_node.0);

@@ -325,7 +325,7 @@ const PINNED: [&str; 10] = [
     "349794222ae1a8da",
     "42302f3add4d3999",
     "4f041a3810de8836",
-    "b31fab6cbce89fe8",
+    "e37ada80e2ebae92",
     "f9f89d9283cdb0d0",
     "d3c8bffea3dc9d34",
     "13a7e7ed02195f60",
