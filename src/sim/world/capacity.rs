@@ -270,7 +270,7 @@ impl World {
 
     /// Returns how many times longer than usual some work takes on `node`.
     fn cost_factor(&self, node: NodeId) -> f64 {
-        self.faults.slowness(node) / self.hosts.get(node).map_or(1.0, |host| host.weight)
+        self.faults.slowness(node) / self.hosts.weight(node)
     }
 
     /// Loses the requests of a node whose process has ended.

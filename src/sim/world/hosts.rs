@@ -50,6 +50,12 @@ impl Hosts {
         self.hosts.insert(member.id, host);
     }
 
+    /// Returns the size of a node's machine as a multiple of the usual one. The ring can differ: a
+    /// sole node that has lost its files founds a ring with the usual number of virtual nodes.
+    pub fn weight(&self, id: NodeId) -> f64 {
+        self.get(id).map_or(1.0, |host| host.weight)
+    }
+
     /// Sizes the cache of a running node by its weight. Returns the number of values evicted.
     pub(crate) fn size_cache(&mut self, id: NodeId, usual_entries: usize) -> usize {
         let Some(host) = self.hosts.get_mut(&id) else { return 0 };

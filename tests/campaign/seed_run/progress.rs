@@ -158,9 +158,9 @@ impl SeedRun<'_> {
     /// Returns the weight of the smallest member, by which its capacity is scaled.
     fn smallest_weight(&self) -> f64 {
         let world = self.cluster.world_view();
-        let ring = world.topology.record();
-        let fewest = ring.members.iter().map(|member| member.vnodes).min().unwrap_or(ring.vnodes);
-        f64::from(fewest) / f64::from(ring.vnodes)
+        let members = &world.topology.record().members;
+        let weights = members.iter().map(|member| world.hosts.weight(member.id));
+        weights.reduce(f64::min).unwrap_or(1.0)
     }
 
     /// Returns the gap at which the busiest node works for at most this `percent` of the time.

@@ -531,6 +531,32 @@ fn work_that_began_on_a_slow_node_outlasts_the_healing() {
     assert_eq!(outcome.violation, None);
 }
 
+/// The wiped node2 founds a ring in which it has weight 1, but its machine stays small.
+#[test]
+fn steady_load_fits_the_smallest_machine() {
+    let node2 = || "node2".to_owned();
+    let steps = vec![
+        PlanStep::Advance(Duration::SECOND),
+        PlanStep::Nemesis(NemesisOp::Leave { nodes: vec!["node1".to_owned()], force: false }),
+        PlanStep::Advance(Duration::SECOND),
+        PlanStep::Nemesis(NemesisOp::Join(node2(), 0.25, None)),
+        PlanStep::Advance(Duration::SECOND),
+        PlanStep::Nemesis(NemesisOp::Damage { node: node2(), damage: DiskCorruption::Wiped }),
+    ];
+    let mut busy_loads = 0;
+    // The seed draws the load, and one load in eight is near the capacity.
+    for seed in 0..16 {
+        let drawn = SeedPlan::draw_plain(seed, Profile::Disk, Some(1), 1);
+        let config =
+            ClusterConfig { vnodes: 16, replicas: 3, recover_prefix: true, ..drawn.config };
+        let plan = SeedPlan { config, steps: steps.clone(), only: None, outage: None, ..drawn };
+        let outcome = seed_run::play(&plan);
+        assert_eq!(outcome.violation, None);
+        busy_loads += outcome.probes.get(&Probe::LoadNearCapacity).unwrap_or(&0);
+    }
+    assert!(busy_loads > 0);
+}
+
 #[test]
 fn failure_report_matches_snapshot() {
     let plan = SeedPlan::draw_plain(5, Profile::Network, Some(3), 30);
