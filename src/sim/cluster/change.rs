@@ -566,12 +566,16 @@ pub(super) fn move_report(
 
 #[cfg(test)]
 mod tests {
+    use std::task::Poll;
+
     use kvsim_core::types::Duration;
 
     use super::*;
-    use crate::api::DiskCorruption;
+    use crate::api::{DiskCorruption, HealScope, KeyAction, KeyRequest, RequestOptions};
+    use crate::cluster::admin::job::AdminJob;
     use crate::cluster::admin::wait::await_leader;
     use crate::cluster::{Backing, Cluster, ClusterConfig};
+    use crate::world::disk_faults::DiskFailure;
 
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
     #[test]
@@ -592,7 +596,7 @@ mod tests {
         cluster.restart_process("node2").unwrap();
         cluster.advance(Duration::from_secs(10));
 
-        let std::task::Poll::Ready(Err(error)) = job.poll(&mut cluster) else {
+        let Poll::Ready(Err(error)) = job.poll(&mut cluster) else {
             panic!("the job has not failed")
         };
         assert!(
@@ -600,5 +604,58 @@ mod tests {
             "{error}"
         );
         cluster.remove_node("node1").unwrap();
+    }
+
+    /// Returns a cluster of node1, in which the removed node2 is retiring: it has restarted during
+    /// a request, and the client waits until its timeout.
+    fn with_retiring_node() -> (Cluster, AdminJob) {
+        let config = ClusterConfig { nodes: 2, vnodes: 16, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.advance(Duration::SECOND);
+        let options = RequestOptions::default().via("node2");
+        cluster.start(KeyRequest::new("apple", KeyAction::Get, &options).unwrap()).unwrap();
+        cluster.kill("node2").unwrap();
+        cluster.restart_process("node2").unwrap();
+
+        let removal = AdminCommand::RemoveNodes { names: vec!["node2".to_owned()], force: false };
+        let mut job = cluster.start_admin(removal).unwrap();
+        while cluster.changes.retiring.is_none() {
+            assert!(job.poll(&mut cluster).is_pending());
+            cluster.advance(Duration::from_millis(1));
+        }
+        (cluster, job)
+    }
+
+    /// After its power loss, node1 restores itself, which commits a topology. One of the failing
+    /// fsyncs is that of the topology, so node2 may not stop.
+    #[test]
+    fn retirement_names_member_that_cannot_sync() {
+        let mut blocked = 0;
+        for good in 0..8 {
+            let (mut cluster, mut job) = with_retiring_node();
+            cluster.power_loss("node1").unwrap();
+            cluster.restart_process("node1").unwrap();
+            cluster.rig().fail_disk("node1", DiskFailure::OneSync { good }).unwrap();
+            cluster.advance(Duration::from_secs(10));
+
+            let Poll::Ready(result) = job.poll(&mut cluster) else {
+                panic!("no answer after {good} good fsyncs")
+            };
+            if cluster.changes.awaits_durable_topology()
+                && let Err(Error::ChangeBlocked { nodes, .. }) = result
+            {
+                assert_eq!(nodes[0].0, "node1");
+                blocked += 1;
+            }
+
+            cluster.rig().end_campaign_faults();
+            cluster.heal(HealScope::All);
+            cluster.kill("node1").unwrap();
+            cluster.restart("node1").unwrap();
+            cluster.advance(Duration::SECOND);
+            assert!(cluster.changes.is_idle());
+            assert_eq!(cluster.world.hosts.len(), 1);
+        }
+        assert!(blocked > 0);
     }
 }

@@ -3,6 +3,8 @@
 //! An operator's command begins a change, or the leader begins one by itself as a *task*, such as
 //! restoring a node.
 
+use std::collections::BTreeSet;
+
 use kvsim_core::error::outcome::{self, SilentNode};
 use kvsim_core::protocol::agent::LeaderTask;
 use kvsim_core::protocol::ring_change::{Change, RingChange};
@@ -93,9 +95,14 @@ impl ChangeLog {
         })
     }
 
-    /// Returns an error if the running change waits only for nodes that the operator has to bring
-    /// back.
+    /// Returns an error if a change waits only for nodes that the operator has to bring back.
     pub fn blocked(&self, world: &World) -> Option<Error> {
+        let nodes = self.missing_for_running(world).or_else(|| self.missing_for_sync(world))?;
+        Some(Error::ChangeBlocked { nodes, percent: self.percent(world) })
+    }
+
+    /// Returns the nodes that the running change waits for, if all of them are stuck.
+    fn missing_for_running(&self, world: &World) -> Option<Vec<(String, Absence)>> {
         let running = self.running.as_ref()?;
         let leader = running.leader;
 
@@ -106,20 +113,17 @@ impl ChangeLog {
             Some(machine) => machine.waits_for(),
             None => world.missing_voters(),
         };
+        all_stuck(world, &awaited, leader)
+    }
 
-        let is_stuck = |&id: &NodeId| {
-            world.hosts.is_down(id)
-                || world.hosts.wal_error(id).is_some()
-                || world.faults.is_paused(id)
-                || world.network.are_partitioned(leader, id)
-        };
-        if awaited.is_empty() || !awaited.iter().all(is_stuck) {
+    /// Returns the members, if one of them has yet to fsync the topology and all of them are stuck.
+    /// Former members cannot stop until then, so their removal does not end.
+    fn missing_for_sync(&self, world: &World) -> Option<Vec<(String, Absence)>> {
+        if !self.awaits_durable_topology {
             return None;
         }
-
-        let absences =
-            awaited.iter().map(|&id| (world.hosts.name(id), why_stuck(world, id, leader)));
-        Some(Error::ChangeBlocked { nodes: absences.collect(), percent: self.percent(world) })
+        let members = world.ring_members().iter().map(|member| member.id).collect();
+        all_stuck(world, &members, world.ready_leader()?)
     }
 
     /// Returns the error for a command that needs a leader and finds none.
@@ -160,6 +164,25 @@ pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
         has_appointment,
     };
     NoLeaderReason { why, lost }
+}
+
+/// Returns the name of each `awaited` node and why it is stuck, unless one of them can still answer
+/// `leader`, or none is awaited.
+fn all_stuck(
+    world: &World,
+    awaited: &BTreeSet<NodeId>,
+    leader: NodeId,
+) -> Option<Vec<(String, Absence)>> {
+    let is_stuck = |&id: &NodeId| {
+        world.hosts.is_down(id)
+            || world.hosts.wal_error(id).is_some()
+            || world.faults.is_paused(id)
+            || world.network.are_partitioned(leader, id)
+    };
+    if awaited.is_empty() || !awaited.iter().all(is_stuck) {
+        return None;
+    }
+    Some(awaited.iter().map(|&id| (world.hosts.name(id), why_stuck(world, id, leader))).collect())
 }
 
 /// Returns the reason why a stuck node does not answer `leader`.
