@@ -68,8 +68,8 @@ pub(super) struct ObservedChange {
     tracker: Option<MoveTracker>,
     /// The data that moved under earlier leaders.
     moved_before: TransferStats,
-    /// The progress under the previous leader.
-    percent_before: u8,
+    /// The progress when a leader last ran the change.
+    last_percent: u8,
     started: Time,
     /// Present if the operator has asked for the change.
     waiter: Option<ChangeWaiter>,
@@ -235,6 +235,7 @@ impl ChangeLog {
                 report.notes.push(note);
             }
         }
+        removal.change.last_percent = 100;
         self.retiring = Some((removal.change, report));
     }
 
@@ -313,7 +314,7 @@ impl ChangeLog {
             && running.id == id
         {
             running.moved_before.add_earlier(moved);
-            running.percent_before = percent;
+            running.last_percent = percent;
         }
     }
 
@@ -446,7 +447,7 @@ impl ObservedChange {
             origin,
             tracker: None,
             moved_before,
-            percent_before: 0,
+            last_percent: 0,
             started,
             waiter: None,
         }
@@ -624,6 +625,12 @@ mod tests {
             cluster.advance(Duration::from_millis(1));
         }
         (cluster, job)
+    }
+
+    #[test]
+    fn retirement_keeps_the_progress() {
+        let (cluster, _job) = with_retiring_node();
+        assert_eq!(cluster.changes.percent(&cluster.world), 100);
     }
 
     /// After its power loss, node1 restores itself, which commits a topology. One of the failing

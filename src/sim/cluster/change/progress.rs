@@ -31,7 +31,7 @@ impl ChangeLog {
         };
         let percent = match machine {
             Some(machine) => machine.percent(),
-            None => change.percent_before,
+            None => change.last_percent,
         };
         Some((stage, percent))
     }
