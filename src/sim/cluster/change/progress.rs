@@ -116,8 +116,8 @@ impl ChangeLog {
         all_stuck(world, &awaited, leader)
     }
 
-    /// Returns the members, if one of them has yet to fsync the topology and all of them are stuck.
-    /// Former members cannot stop until then, so their removal does not end.
+    /// Returns the members, if none of them has fsynced the topology and all of them are stuck.
+    /// Former members cannot stop until one has, so their removal does not end.
     fn missing_for_sync(&self, world: &World) -> Option<Vec<(String, Absence)>> {
         if !self.awaits_durable_topology {
             return None;
