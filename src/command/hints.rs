@@ -25,6 +25,16 @@ pub(crate) struct Hints<'a> {
     target: Target,
     /// The conditional write or the increment that has failed. Neither can be retried blindly.
     change: Option<&'a KeyChange>,
+    syntax: Syntax,
+}
+
+/// The way in which the user gives a request its options.
+#[derive(Clone, Copy, Debug)]
+enum Syntax {
+    /// The flags of a command, such as `--consistency 2`.
+    Flags,
+    /// The query of a URL, such as `?consistency=2`.
+    Query,
 }
 
 /// The place where the user reads a hint.
@@ -42,9 +52,12 @@ enum Target {
 
 impl<'a> Hints<'a> {
     /// The hints for a real store, and for a cluster that is not open.
-    pub(crate) const PROMPT: Hints<'a> = Hints { target: Target::Prompt, change: None };
+    pub(crate) const PROMPT: Hints<'a> = Hints::for_target(Target::Prompt);
     /// The hints of `kvsim node`.
-    pub(crate) const NODE: Hints<'a> = Hints { target: Target::Node, change: None };
+    pub(crate) const NODE: Hints<'a> = Hints::for_target(Target::Node);
+    /// The hints of `kvsim node` for a user who writes the URL of a request, as with curl.
+    pub(crate) const HTTP: Hints<'a> =
+        Hints { target: Target::Node, change: None, syntax: Syntax::Query };
 
     /// Returns the hints for `backend` in its present state.
     pub(crate) fn new(backend: &mut dyn CommandBackend) -> Hints<'a> {
@@ -56,7 +69,11 @@ impl<'a> Hints<'a> {
         } else {
             Target::Client
         };
-        Hints { target, change: None }
+        Hints::for_target(target)
+    }
+
+    const fn for_target(target: Target) -> Hints<'a> {
+        Hints { target, change: None, syntax: Syntax::Flags }
     }
 
     /// Makes the hints safe to follow for a conditional write or an increment.

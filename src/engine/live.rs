@@ -48,10 +48,11 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use self::discovery::{FOUNDER, UndecidedPeers};
 pub(crate) use self::flags::{ClientFlags, DEFAULT_PEERS, parse_peer};
-use self::http::{HttpClient, NoResponse};
 pub(crate) use self::http::{
-    MAX_BATCH, NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name,
+    CLIENT_NAME, MAX_BATCH, NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent,
+    sender_name,
 };
+use self::http::{HttpClient, NoResponse};
 pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::StatusPage;
 pub(crate) use self::movement::Baseline;

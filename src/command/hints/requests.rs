@@ -23,7 +23,7 @@ use kvsim_core::types::KeyChange;
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::{Absence, Error, Obstacles, OperationKind};
 
-use super::{Hints, Target, simulated};
+use super::{Hints, Syntax, Target, simulated};
 
 /// The name of each replica that did not serve a request, with the reason.
 type Missing = [(String, Absence)];
@@ -37,15 +37,12 @@ impl Hints<'_> {
                 self.no_quorum(*reachable, missing)
             }
             Error::ReadTimeout { acks, needed, .. } if (1..*needed).contains(&acks.len()) => {
-                format!("{}, or {}", self.bring_back(missing), lower_level(acks.len()))
+                format!("{}, or {}", self.bring_back(missing), self.lower_level(acks.len()))
             }
             Error::ReadTimeout { .. } | Error::NoMajority { .. }
                 if self.coordinator_may_be_cut_off(missing) =>
             {
-                format!(
-                    "{}, or choose another coordinator with `--via NODE`",
-                    self.bring_back(missing)
-                )
+                format!("{}, or {}", self.bring_back(missing), self.change_coordinator())
             }
             Error::DiskFull { nodes: names } => {
                 let missing: Vec<_> =
@@ -66,14 +63,14 @@ impl Hints<'_> {
     /// replicas.
     fn no_quorum(&self, reachable: usize, missing: &Missing) -> String {
         if missing.is_empty() {
-            return format!("the key has too few replicas, so {}", lower_level(reachable));
+            return format!("the key has too few replicas, so {}", self.lower_level(reachable));
         }
 
         // Offer a lower level only if it can succeed. An update needs a majority at every level.
         let has_majority = reachable > missing.len();
         let lower_level_helps = if self.is_update() { has_majority } else { reachable > 0 };
         if lower_level_helps {
-            format!("{}, or {}", self.bring_back(missing), lower_level(reachable))
+            format!("{}, or {}", self.bring_back(missing), self.lower_level(reachable))
         } else {
             format!("{}, then try again", self.bring_back(missing))
         }
@@ -137,17 +134,39 @@ impl Hints<'_> {
                     cause"
                 .to_owned();
         }
+        let read_and_repeat = match self.syntax {
+            Syntax::Flags => &format!(
+                "`get` the key with `--consistency quorum`, and repeat the `{}`",
+                OperationKind::from_change(change).name()
+            ),
+            Syntax::Query => "GET the key with `?consistency=quorum`, and repeat the POST",
+        };
         format!(
-            "`get` the key with `--consistency quorum`, and repeat the `{}` only if it was not \
-             applied; if others write the key too, see `kvsim guide updates`",
-            OperationKind::from_change(change).name()
+            "{read_and_repeat} only if it was not applied; if others write the key too, see \
+             `kvsim guide updates`"
         )
     }
 
+    fn lower_level(&self, replicas: usize) -> String {
+        let option = match self.syntax {
+            Syntax::Flags => "--consistency ",
+            Syntax::Query => "?consistency=",
+        };
+        format!("lower the consistency level with `{option}{replicas}`")
+    }
+
+    fn change_coordinator(&self) -> &'static str {
+        match self.syntax {
+            Syntax::Flags => "choose another coordinator with `--via NODE`",
+            Syntax::Query => "send the request to another node",
+        }
+    }
+
     fn raise_timeout(&self) -> String {
-        match &self.target {
-            Target::Simulator(obstacles) => simulated::raise_timeout(obstacles),
-            Target::Prompt | Target::Client | Target::Node => "raise `--timeout`".to_owned(),
+        match (&self.target, self.syntax) {
+            (Target::Simulator(obstacles), _) => simulated::raise_timeout(obstacles),
+            (_, Syntax::Flags) => "raise `--timeout`".to_owned(),
+            (_, Syntax::Query) => "raise the timeout with `?timeout=DURATION`".to_owned(),
         }
     }
 
@@ -240,15 +259,11 @@ impl Hints<'_> {
             "restart the nodes that are down, and wait until the coordinator hears from them"
                 .to_owned()
         } else if missing.iter().any(|(_, cause)| *cause == Absence::NoAnswer) {
-            "restart the nodes that are down, or raise `--timeout` if they are slow".to_owned()
+            format!("restart the nodes that are down, or {} if they are slow", self.raise_timeout())
         } else {
             "wait a moment".to_owned()
         }
     }
-}
-
-fn lower_level(replicas: usize) -> String {
-    format!("lower the consistency level with `--consistency {replicas}`")
 }
 
 fn all_names(missing: &Missing) -> Vec<String> {

@@ -317,6 +317,7 @@ impl Workers {
     fn new() -> Workers {
         let pool = |_| {
             let config = peer_config(WORKER_STEP_TIMEOUT)
+                .user_agent(CLIENT_NAME)
                 .max_idle_connections(MAX_IDLE_CONNECTIONS / POOLS)
                 .max_idle_connections_per_host(THREADS_PER_POOL);
             connecting::agent(config)
@@ -393,6 +394,8 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
     Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
 
+/// The `User-Agent` of an [`HttpClient`]. It tells a node that its hints are read at a prompt.
+pub(crate) const CLIENT_NAME: &str = "kvsim-client";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 /// The maximum number of requests in a batch, and of worker threads that a client keeps. Each

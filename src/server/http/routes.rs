@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::header::{CONTENT_RANGE, CONTENT_TYPE, ETAG};
+use axum::http::header::{CONTENT_RANGE, CONTENT_TYPE, ETAG, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
@@ -27,7 +27,7 @@ use crate::engine::live::messages::{
     Decision, EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, decode, encode,
 };
 use crate::engine::live::transaction::{decode_request, encode_response};
-use crate::engine::live::{Identity, is_node_address};
+use crate::engine::live::{CLIENT_NAME, Identity, is_node_address};
 use crate::page::{LiveState, PageData, html};
 use crate::server::service::{ClientConnection, Service};
 
@@ -93,7 +93,7 @@ async fn read<S: Service>(
     let query = Parameters::parse(&uri, &["consistency", "timeout", "cache"])?;
     let key = request::key(&uri)?;
     let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
-    let read = app.service.request(request, query.timeout, client.0).await?.into_read();
+    let read = run(&app, request, query.timeout, client, &headers).await?.into_read();
 
     let quorum = Quorum { replicas: read.replicas, acks: read.acks, needed: read.needed }.headers();
     let (Some(value), Some(version)) = (read.value, read.version) else {
@@ -166,7 +166,7 @@ async fn write<S: Service>(
         }
     };
     let request = KeyRequest { key, action, options: query.options };
-    let report = write_key(&app, request, query.timeout, client).await?;
+    let report = run(&app, request, query.timeout, client, &headers).await?.into_written();
 
     let sum = match &report.value {
         Some(sum) if query.increment.is_some() => Some(String::from_utf8_lossy(sum).into_owned()),
@@ -179,6 +179,7 @@ async fn transaction<S: Service>(
     app: App<S>,
     client: Client,
     uri: Uri,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
@@ -189,7 +190,7 @@ async fn transaction<S: Service>(
     let reads = transaction.reads.clone();
     let values = match KeyRequest::transaction(transaction, &query.options) {
         Some(request) => {
-            app.service.request(request, query.timeout, client.0).await?.into_committed().values
+            run(&app, request, query.timeout, client, &headers).await?.into_committed().values
         }
         // The transaction has no keys.
         None => Vec::new(),
@@ -209,22 +210,25 @@ async fn delete_key<S: Service>(
         None => KeyAction::Delete,
     };
     let request = KeyRequest { key: request::key(&uri)?, action, options: query.options };
-    let report = write_key(&app, request, query.timeout, client).await?;
+    let report = run(&app, request, query.timeout, client, &headers).await?.into_written();
     let existed = report.existed;
     Ok(write_response(report, None, Some(existed)))
 }
 
-/// Runs a write or a delete. The hint of an error depends on the kind of write.
-async fn write_key<S: Service>(
+/// Runs a request. The hint of an error depends on who has sent it, and on the kind of write.
+async fn run<S: Service>(
     app: &App<S>,
     request: KeyRequest,
     timeout: Option<Duration>,
     client: Client,
-) -> Result<WriteReport, HttpError> {
-    let action = request.action.clone();
-    let result = app.service.request(request, timeout, client.0).await;
-    let hints = Hints::NODE.for_change(action.change());
-    result.map(OpReport::into_written).map_err(|error| HttpError::with_hints(&error, &hints))
+    headers: &HeaderMap,
+) -> Result<OpReport, HttpError> {
+    let change = request.action.change().cloned();
+    app.service.request(request, timeout, client.0).await.map_err(|error| {
+        let is_prompt = headers.get(USER_AGENT).is_some_and(|name| name == CLIENT_NAME);
+        let hints = if is_prompt { Hints::NODE } else { Hints::HTTP };
+        HttpError::with_hints(&error, &hints.for_change(change.as_ref()))
+    })
 }
 
 /// Responds with a status page as JSON.

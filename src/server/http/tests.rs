@@ -7,11 +7,12 @@ mod testing;
 
 use kvsim_core::storage::StorageError;
 use kvsim_core::types::LimitError;
-use kvsim_sim::api::Error;
+use kvsim_sim::api::{Absence, Error};
 use proptest::prelude::*;
 
 use self::testing::wait_until;
 use super::*;
+use crate::engine::live::CLIENT_NAME;
 use crate::engine::live::messages::tests as samples;
 use fake::{Client, Server};
 
@@ -862,7 +863,7 @@ fn oversized_transaction_gets_e131() {
 fn indeterminate_update_has_its_own_hint() {
     let server = Server::start(HttpLimits::default());
     for (method, target, fields, advice) in [
-        ("POST", "/kv/timeout?increment=1", "", "`get` the key with"),
+        ("POST", "/kv/timeout?increment=1", "", "GET the key with `?consistency=quorum`"),
         ("PUT", "/kv/timeout", "If-None-Match: *\r\n", "with the same condition"),
         ("DELETE", "/kv/timeout", "If-Match: *\r\n", "with the same condition"),
     ] {
@@ -871,5 +872,39 @@ fn indeterminate_update_has_its_own_hint() {
         assert_eq!(reply.status, 504, "{error}");
         assert_eq!(error["indeterminate"], true, "{error}");
         assert!(error["hint"].as_str().unwrap().contains(advice), "{error}");
+    }
+}
+
+#[test]
+fn hints_use_the_syntax_of_the_sender() {
+    let missing = || vec![("b".to_owned(), Absence::NoAnswer)];
+    let no_quorum =
+        || Error::NoQuorum { is_write: true, needed: 2, reachable: 1, missing: Vec::new() };
+    let silent = || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: missing() };
+    let contended = || Error::Contended { may_have_written: false };
+    let cases: [(&dyn Fn() -> Error, _, _); _] = [
+        (&no_quorum, "`?consistency=1`", "`--consistency 1`"),
+        (&silent, "`?timeout=DURATION` if", "`--timeout` if"),
+        (&silent, "to another node", "`--via NODE`"),
+        (&contended, "`?timeout=DURATION`", "`--timeout`"),
+    ];
+    let requests = [
+        ("GET", "/kv/a", ""),
+        ("PUT", "/kv/a", "1"),
+        ("DELETE", "/kv/a", ""),
+        ("POST", "/txn", r#"{"get": [{"key": "a"}]}"#),
+    ];
+
+    let server = server();
+    for (error, in_url, at_prompt) in cases {
+        for (method, target, body) in requests {
+            for (sender, advice) in [("curl/8.14.1", in_url), (CLIENT_NAME, at_prompt)] {
+                *server.fake.next_error.lock().unwrap() = Some(error());
+                let field = format!("User-Agent: {sender}\r\n");
+                let reply = server.connect().ask(method, target, &field, body).json();
+                let hint = reply["hint"].as_str().unwrap();
+                assert!(hint.contains(advice), "{sender}, {method} {target}: {hint}");
+            }
+        }
     }
 }

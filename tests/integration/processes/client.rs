@@ -776,3 +776,17 @@ fn client_timeout_propagates_to_nodes() {
     assert!(node_says, "{said}");
     assert!(!said.contains(&format!("node {} ", nodes[0].port)), "{said}");
 }
+
+#[test]
+fn hinted_level_works_at_the_prompt_and_in_a_url() {
+    let mut world = World::new();
+    let nodes = world.cluster(1);
+
+    let refused = run(&nodes, "put k v --consistency 2", &[]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("`--consistency 1`"), "{refused:?}");
+    assert!(run(&nodes, "put k v --consistency 1", &[]).status.success());
+
+    let (status, body) = world::delete(nodes[0], "/kv/k?consistency=2");
+    assert!(status == 503 && body.contains("`?consistency=1`"), "{status} {body}");
+    assert_eq!(world::delete(nodes[0], "/kv/k?consistency=1").0, 200);
+}

@@ -31,6 +31,8 @@ pub(super) struct Fake {
     held: Arc<Mutex<BTreeMap<Key, (Value, Version)>>>,
     /// What it was asked, one line each.
     pub(super) calls: Arc<Mutex<Vec<String>>>,
+    /// The next request of a key fails with this error.
+    pub(super) next_error: Arc<Mutex<Option<Error>>>,
     pub(super) ready: Arc<watch::Sender<bool>>,
     pub(super) is_overloaded: Arc<watch::Sender<bool>>,
     /// A read of the key `wait` is answered when this is true.
@@ -43,6 +45,7 @@ impl Fake {
         Fake {
             held: Arc::default(),
             calls: Arc::default(),
+            next_error: Arc::default(),
             ready: Arc::new(watch::Sender::new(true)),
             is_overloaded: Arc::new(watch::Sender::new(false)),
             open: Arc::new(watch::Sender::new(false)),
@@ -81,6 +84,9 @@ impl Service for Fake {
             Some(timeout) => format!("{:?} {timeout:?}", options.level),
             None => format!("{:?}", options.level),
         };
+        if let Some(error) = self.next_error.lock().unwrap().take() {
+            return Err(error);
+        }
         let replicas = vec!["a".into(), "b".into()];
         let acks = vec!["b".into()];
         let (version, existed) = match action {
