@@ -23,8 +23,15 @@ impl Directory {
     /// Removes the directory of a node that has left, durably. Its files must be closed.
     ///
     /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one
-    /// with a *foreign* file, whose name is not that of a WAL file.
+    /// with a *foreign* file, whose name is not that of a WAL file, or with a corrupt file that
+    /// `--recover prefix` has set aside.
     pub fn remove_node(&self, name: &str) -> Result<(), StorageError> {
+        // The records behind the corruption may be the last copies of their writes.
+        if self.has_file(name, |file| matches!(file, Some(FileName::SetAside))) {
+            self.move_with_note(name, "has the `.damaged` file of a corrupt log")?;
+            return Ok(());
+        }
+
         // After recovery, deleting is safe: the caller ran this node and saw it leave.
         let is_recovered = lock(&self.aside).is_recovered;
         if is_recovered && !self.has_foreign_files(name) {
@@ -71,8 +78,12 @@ impl Directory {
     }
 
     fn has_foreign_files(&self, name: &str) -> bool {
+        self.has_file(name, |file| file.is_none())
+    }
+
+    fn has_file(&self, name: &str, is_wanted: fn(Option<FileName>) -> bool) -> bool {
         let Ok(files) = self.disk.list(name) else { return false };
-        files.iter().any(|file| FileName::parse(file).is_none())
+        files.iter().any(|file| is_wanted(FileName::parse(file)))
     }
 
     /// Moves the directory `name` aside, and adds a notice that says `why`. Returns `true` if it
