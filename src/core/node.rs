@@ -397,6 +397,11 @@ impl Node {
             }
             // The replica may have dropped the last of its data outside its own ranges.
             (Request::Discard { .. }, _) => self.control.report_health(&self.local),
+            // An heir has received data outside its own ranges.
+            (Request::Absorb { .. }, _) => {
+                self.control.report_health(&self.local);
+                self.local.clock_watch.watch_new_values(now, request);
+            }
             _ => self.local.clock_watch.watch_new_values(now, request),
         }
     }

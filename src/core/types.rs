@@ -540,7 +540,13 @@ impl Level {
     /// Returns this level if it is a majority of `replicas` nodes, and otherwise quorum.
     pub(crate) fn or_quorum(self, replicas: u8) -> Level {
         let replicas = usize::from(replicas);
-        if 2 * self.need(replicas) > replicas { self } else { Level::Quorum }
+        if self.is_majority_of(replicas) { self } else { Level::Quorum }
+    }
+
+    /// Returns true if this level needs more than half of so many `replicas`.
+    #[doc(hidden)]
+    pub fn is_majority_of(self, replicas: usize) -> bool {
+        2 * self.need(replicas) > replicas
     }
 }
 

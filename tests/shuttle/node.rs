@@ -85,7 +85,7 @@ fn store_matches_log_and_cache() {
         };
 
         for epoch in [1, 2] {
-            node.store.raise_epoch(Epoch(epoch), b"topology", &[], Version::ZERO).unwrap();
+            node.store.raise_epoch(Epoch(epoch), b"topology", Version::ZERO).unwrap();
         }
 
         writers.into_iter().for_each(|writer| writer.join().unwrap());

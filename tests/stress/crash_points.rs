@@ -40,8 +40,8 @@ enum Deed {
     Inherit(u64),
     Floor(u64),
     Promise(u64),
-    /// A topology, and the ranges it takes from the node.
-    Raise(u64, &'static [TokenRange]),
+    /// A topology of this epoch.
+    Raise(u64),
     Discard(&'static [TokenRange]),
     Ballot(u8),
     Incarnation(u64),
@@ -105,25 +105,25 @@ fn works() -> Vec<Work> {
         deeds: deeds.to_vec(),
         damage,
     };
-    let ends =
-        [Raise(1, &[]), Delete(2, 40), Discard(UPPER), Floor(35), Delete(4, 41), Clock(45), Sync];
+    let ends = [Raise(1), Delete(2, 40), Discard(UPPER), Floor(35), Delete(4, 41), Clock(45), Sync];
     let written = [&puts[..], &ends].concat();
     let merges = [&[Put(1, 50)][..], &[Merge; 12], &[Put(2, 51), Sync]].concat();
     works.push(small(&written, &merges, Damage::None));
     let gives = [
         Ballot(1),
-        Raise(1, &[]),
+        Raise(1),
         Put(1, 60),
         Promise(20),
         Ballot(2),
-        Raise(2, UPPER),
+        Discard(UPPER),
+        Raise(2),
         Discard(LOWER),
         Sync,
     ];
     let takes = [
-        &[Incarnation(7), Ballot(1), Raise(1, &[]), Inherit(12)][..],
+        &[Incarnation(7), Ballot(1), Raise(1), Inherit(12)][..],
         &[Absorb(1, 13), Absorb(2, 14), Put(1, 61), Sync, Absorb(7, 15), Absorb(8, 16), Sync],
-        &[Ballot(2), Raise(2, &[]), Clock(70), Floor(20), Sync],
+        &[Ballot(2), Raise(2), Clock(70), Floor(20), Sync],
     ];
     let knows = [
         Recovering(true),
@@ -378,7 +378,7 @@ fn do_to(store: &Store, deed: Deed) -> Result<bool, StoreRefusal> {
         }
         Deed::Floor(time) => store.raise_floor(epoch, &[TokenRange::ALL], version(time)),
         Deed::Promise(time) => store.promise(epoch, UPPER, version(time)),
-        Deed::Raise(to, gone) => store.raise_epoch(Epoch(to), &[to as u8; 30], gone, Version::ZERO),
+        Deed::Raise(to) => store.raise_epoch(Epoch(to), &[to as u8; 30], Version::ZERO),
         Deed::Discard(ranges) => store.discard(epoch, ranges),
         Deed::Ballot(term) => store.log_ballot(&[term; 20]),
         Deed::Incarnation(number) => store.log_incarnation(number),

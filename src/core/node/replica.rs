@@ -33,7 +33,7 @@
 mod foreign_ranges;
 mod transfer;
 
-use self::foreign_ranges::{dropped_ranges, may_leave_foreign_data};
+use self::foreign_ranges::may_leave_foreign_data;
 use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
@@ -423,15 +423,8 @@ impl Replica {
         }
 
         let previous = self.topology.load();
-        let had_foreign_data = self.has_foreign_data();
-        // After an aborted change, the replica discards the ranges that it would have gained. But
-        // if it has foreign data, which may be the only copy, it discards nothing.
-        let discard = if had_foreign_data {
-            Vec::new()
-        } else {
-            dropped_ranges(self.id, &previous, topology)
-        };
-        let may_have_foreign_data = had_foreign_data || may_leave_foreign_data(&previous, topology);
+        let may_have_foreign_data =
+            self.has_foreign_data() || may_leave_foreign_data(&previous, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
 
         // Order matters. Set the unsynced epoch first, so that no reply in the new epoch is sent
@@ -443,7 +436,7 @@ impl Replica {
         if cleared_before > previous.record().cleared_before {
             self.store.clear_rewritten(cleared_before)?;
         }
-        self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, cleared_before)?;
+        self.store.raise_epoch(topology.epoch(), &topology.encode(), cleared_before)?;
         self.unsynced_epoch.set_logged(topology.epoch());
 
         if may_have_foreign_data && topology.stage().is_none() {

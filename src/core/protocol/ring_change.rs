@@ -106,6 +106,8 @@ pub struct TransferStats {
     pub pairs: BTreeMap<(NodeId, NodeId), PairStats>,
     /// The nodes that a repair or a clear left out because they did not answer.
     pub left_out: BTreeSet<NodeId>,
+    /// The old replicas that a join or a removal would have copied from, had they answered.
+    pub copied_without: BTreeSet<NodeId>,
     /// The counters of a repair.
     pub compared: RepairStats,
     /// True if a restore found too few healthy replicas to rule out the loss of acknowledged
@@ -120,6 +122,7 @@ impl TransferStats {
         for (pair, moved) in earlier.pairs {
             self.add(pair, moved);
         }
+        self.copied_without.extend(earlier.copied_without);
         self.possible_loss |= earlier.possible_loss;
     }
 
@@ -296,7 +299,7 @@ impl RingChange {
     }
 
     /// Returns true if request `id` went to `node` and has no answer yet.
-    pub(crate) fn awaits(&self, node: NodeId, id: u64) -> bool {
+    pub fn awaits(&self, node: NodeId, id: u64) -> bool {
         self.run.inflight.get(&id).is_some_and(|sent| sent.to == node)
     }
 
@@ -324,6 +327,9 @@ impl RingChange {
         if let Err(refusal) = &answer
             && !matches!(refusal, Refusal::Behind { .. })
         {
+            if matches!(refusal, Refusal::Recovering) {
+                run.recovering.insert(from);
+            }
             // The node cannot serve the request, so it counts as silent. It may be able to after a
             // restart, so the request stays in flight and is resent.
             self.on_silence(from);
@@ -349,9 +355,11 @@ impl RingChange {
             return;
         }
 
-        // The last stage skips silent nodes, and may probe them with a fence. If one answers, it is
-        // back but has missed its streams, so repeat the stage.
-        if matches!(reply, Reply::Fenced { .. }) && rebalance::is_handing_over(run) {
+        // A handover skips silent nodes, and may probe them with a fence. If one answers, it is
+        // back but has missed its streams, so repeat the handover.
+        if let (Reply::Fenced { .. }, ChangeMachine::Rebalance(rebalance)) = (&reply, &self.machine)
+            && rebalance.handover(run).is_some()
+        {
             run.fence_all();
             return;
         }
@@ -393,7 +401,9 @@ impl RingChange {
         let timed_out = self.run.on_time(now, is_up);
         for &node in &timed_out {
             self.on_silence(node);
-            rebalance::probe_silent_nodes(&mut self.run);
+            if let ChangeMachine::Rebalance(rebalance) = &self.machine {
+                rebalance.probe_silent_nodes(&mut self.run);
+            }
         }
         timed_out
     }
@@ -413,15 +423,20 @@ impl RingChange {
         }
     }
 
-    /// Stops waiting for `nodes`, which the operator has stopped permanently. Does nothing unless
-    /// the change can no longer abort and [waits](RingChange::waits_for) for one of them.
+    /// Stops relying on `nodes`, which the operator has stopped permanently. Does nothing unless a
+    /// join or a removal is in one of its stages.
     pub(crate) fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
-        let can_abort = self.run.topology.record().can_abort();
-        if !can_abort && self.waits_for().iter().any(|node| nodes.contains(node)) {
-            self.run.given_up.extend(nodes);
-            self.run.silent.extend(nodes);
-            // Restart the stage to drop the outstanding requests to these nodes.
-            self.run.fence_all();
+        let run = &mut self.run;
+        if run.topology.stage().is_none() || nodes.is_subset(&run.given_up) {
+            return;
+        }
+        run.given_up.extend(nodes);
+        run.silent.extend(nodes);
+
+        // Repeat the stage, whose work may have relied on these nodes. A stage that is not
+        // committed yet begins with a fence anyway.
+        if !matches!(run.phase, ChangePhase::Publish | ChangePhase::Publishing) {
+            run.fence_all();
         }
     }
 
@@ -498,7 +513,10 @@ impl RingChange {
     /// awaits a node that is not silent.
     pub fn waits_for(&self) -> BTreeSet<NodeId> {
         let pending: BTreeSet<NodeId> = self.run.inflight.values().map(|sent| sent.to).collect();
-        if pending.is_subset(&self.run.silent) { pending } else { BTreeSet::new() }
+        if !pending.is_subset(&self.run.silent) {
+            return BTreeSet::new();
+        }
+        &pending - &self.run.given_up
     }
 }
 

@@ -444,7 +444,7 @@ impl Topology {
         // The repair is a write, so it needs a majority of the next owners too. A read waits for it
         // only if the level is a majority of both sets. For example, while a key goes from one
         // replica to two, a read at `one` must not wait for both.
-        let is_next_majority = next.is_none_or(|next| level.need(next.len()) > next.len() / 2);
+        let is_next_majority = next.is_none_or(|next| level.is_majority_of(next.len()));
         let blocking_repair = current.is_majority() && is_next_majority;
 
         // Before ReadBoth the next owners may still lack data, so a read does not ask them.

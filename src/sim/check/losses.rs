@@ -246,13 +246,14 @@ impl Checkers {
             self.removed_by_force.clone_from(&before.record().dead);
             self.acks.on_moved(losers);
         } else {
-            // The change was aborted, so the nodes that were to become owners drop theirs.
+            // The change was aborted, so the nodes that were to become owners give up theirs.
             let gainers = |key: &Key| {
                 let RangeMove { old, new, .. } = move_of(before, key)?;
                 Some(new.without(old))
             };
-            // Those may be the last copies of writes that the old owners have lost.
-            let drops = |node, key: &Key| gainers(key).is_some_and(|nodes| nodes.contains(node));
+            // A member hands its copies off first. A joiner stops, and takes along any write that
+            // the old owners have lost since the hand-back.
+            let drops = |node, _: &Key| world.topology.name(node).is_none();
             self.count_lost_writes(world, self.acks.keys_with_losses(), drops, Destruction::Disk);
             self.acks.on_aborted(gainers);
         }

@@ -104,12 +104,6 @@ impl Checkers {
                 self.acks.on_epochs_reused(world.topology.epoch());
                 self.last_full_repair = None;
             }
-            // Until a gainer hears that its change has aborted, late puts give it copies to drop.
-            Observation::Reported { node, event: NodeEvent::Adopted }
-                if world.hosts.topology_at(node).is_some_and(|it| it.stage().is_none()) =>
-            {
-                self.recount_losses(world)
-            }
             Observation::HostRemoved(_) => self.recount_losses(world),
             Observation::ChangeEnded {
                 origin,

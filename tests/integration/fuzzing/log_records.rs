@@ -155,7 +155,7 @@ fn write(store: &Store, supply: &mut Supply<'_>) {
             2 => {
                 store.promise(epoch, &[range(supply)], Version { time: Time(time / 2), ..version })
             }
-            3 => store.raise_epoch(Epoch(epoch.0 + 1), supply.chunk(), &[], Version::ZERO),
+            3 => store.raise_epoch(Epoch(epoch.0 + 1), supply.chunk(), Version::ZERO),
             4 => store.log_ballot(supply.chunk()),
             5 => store.log_incarnation(time),
             6 => store.log_clock(Time(time)),

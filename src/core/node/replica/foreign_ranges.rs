@@ -1,38 +1,12 @@
-//! Decides what happens to *foreign data* when a node adopts a new topology. Data is foreign if the
-//! node is not a replica of its range.
+//! Finds out whether a node may have *foreign data* after it adopts a new topology. Data is foreign
+//! if the node is not a replica of its range.
 //!
-//! In the early [stages](Stage) of a ring change, a node receives copies of the ranges that it is
-//! to gain. If the change aborts, the node drops those copies, because the old replicas still have
-//! the data.
-//!
-//! Other foreign data may be the only copy, for example on a node that was down while its ranges
-//! moved away. The node keeps such data, and reports it to the leader.
+//! A node gets such data if it is down while its ranges move away, or if a ring change aborts that
+//! was to give it more. The data may be the only copy by then, which the node cannot know. So it
+//! keeps the data, and reports it to the leader.
 
 use crate::ring::Member;
-use crate::ring::topology::{Stage, Topology};
-use crate::types::{NodeId, TokenRange};
-
-/// Returns the ranges, ascending, that `node` was to gain in the change of `previous`, if `adopted`
-/// shows that this change has aborted. The node drops them, unless it has other foreign data.
-pub(super) fn dropped_ranges(
-    node: NodeId,
-    previous: &Topology,
-    adopted: &Topology,
-) -> Vec<TokenRange> {
-    let could_abort = matches!(previous.stage(), Some(Stage::Fencing | Stage::Copying));
-    let has_ended = adopted.stage().is_none();
-    let is_aborted =
-        could_abort && has_ended && previous.record().members == adopted.record().members;
-    if !is_aborted {
-        return Vec::new();
-    }
-
-    let gains = previous
-        .moves()
-        .iter()
-        .filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
-    gains.map(|moved| moved.range).collect()
-}
+use crate::ring::topology::Topology;
 
 /// Returns `true` if going from `previous` to `adopted` may leave a node with foreign data. The
 /// node may have missed any number of topologies in between.

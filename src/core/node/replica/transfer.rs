@@ -170,7 +170,14 @@ impl Replica {
         let mut fresh_bytes = 0;
         let mut last_position = None;
         for (key, entry) in page {
-            self.check_replica(epoch, key)?;
+            match self.check_replica(epoch, key) {
+                // This node is an heir: all owners of the key are given up, and it keeps their
+                // range until their forced removal.
+                Err(Refusal::NotReplica) if is_ring_changing => {
+                    self.has_foreign_data.store(true, Ordering::Release);
+                }
+                result => result?,
+            }
             // An update may have rewritten a value that `clear --data` deleted. Store a tombstone.
             let tombstone = self.as_cleared(entry);
             let entry = tombstone.as_ref().unwrap_or(entry);

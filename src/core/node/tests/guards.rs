@@ -54,10 +54,20 @@ fn removal_of_silent_node_needs_force() {
 }
 
 #[test]
-fn appointment_needs_a_survivor_with_vote() {
-    let health = |_| MemberHealth { has_lost_vote: true, ..MemberHealth::UP };
-    let rejection = appointment(&topology_of(2), &[NodeId(2)].into(), &health).err();
-    assert_eq!(rejection, Some(Rejection::NoVoterStays(vec![NodeId(1)])));
+fn appointment_prefers_voters_that_kept_their_votes() {
+    let voters = |former: &[u32], without_vote: &[u32]| {
+        let voters = former.iter().copied().map(NodeId).collect();
+        let topology = Topology::new(TopologyRecord { voters, ..topology_of(7).record().clone() });
+        let health = |node: NodeId| MemberHealth {
+            has_lost_vote: without_vote.contains(&node.0),
+            ..MemberHealth::UP
+        };
+        let record = appointment(&topology, &[].into(), &health).unwrap();
+        record.voters.iter().map(|node| node.0).collect::<Vec<_>>()
+    };
+    assert_eq!(voters(&[1, 2, 3, 4, 7], &[1, 2, 3]), [4, 7]);
+    assert_eq!(voters(&[1, 2, 3], &[1, 2, 3]), [4, 5, 6]);
+    assert_eq!(voters(&[1, 2, 3], &[1, 2, 3, 4, 5, 6, 7]), [1]);
 }
 
 #[test]
@@ -67,23 +77,18 @@ fn voters_are_appointed_only_without_majority() {
         dead.iter().for_each(|node| net.kill(*node));
         net.advance(DETECTION);
         let now = net.now();
-        let node = net.node(1);
-        let voters = node.view().appointment(
-            &now,
-            node.replica(),
-            &leavers.iter().copied().map(NodeId).collect(),
-        );
-        if let Ok(voters) = voters.clone() {
-            node.with_agent(&now, |agent, now, random, out| {
-                agent.appoint(now, voters, random, out)
-            });
-        }
+        let names = leavers.iter().map(|node| format!("node{node}")).collect();
+        let admitted =
+            net.node(1).administer(&now, &AdminCommand::RemoveNodes { names, force: true });
         net.advance(DETECTION);
-        voters.map(|_| net.node(1).replica().topology().record().voters.len())
+        admitted.map(|_| net.node(1).replica().topology().record().voters.len())
     };
 
-    assert_eq!(appoint(&[3], &[3]), Err(Rejection::Electing));
-    assert_eq!(appoint(&[2], &[1]), Err(Rejection::Electing), "a live node leaves without force");
+    assert_eq!(
+        appoint(&[2, 3], &[1]),
+        Err(Rejection::Electing),
+        "a live node leaves without force"
+    );
     assert!(matches!(appoint(&[], &[3]), Err(Rejection::SurvivorDown { node: NodeId(2), .. })));
     assert_eq!(appoint(&[], &[2, 3]), Ok(1));
 }

@@ -35,8 +35,9 @@
 //! # Special cases
 //! - **A removal** aborts if the leaving node falls silent before ReadBoth, because it may hold the
 //!   only copy of a write at level ONE. It also aborts if none of the remaining nodes can vote.
-//! - **An abort** makes the gainers drop their copies. If an old owner has lost data, those may be
-//!   the only ones, so the gainers first *hand back* what that owner lacks.
+//! - **An abort** leaves the gainers with copies that they do not own. If an old owner has lost
+//!   data, those may be the only ones, so the gainers first *hand back* what the old owners lack.
+//!   A joiner then stops, and a member hands its copies off like any other foreign data.
 //! - **The last node** may leave only if it holds no value, which is checked after the Retiring
 //!   fence. This is the only abort after ReadBoth. It is safe because the new ring is empty, so no
 //!   read can have relied on a new owner.
@@ -44,18 +45,20 @@
 //!   owners, so a fence needs a majority of the new owners only. Every new owner merges from all
 //!   surviving old owners, so that every quorum holds the newest surviving version. The removal
 //!   aborts if a silent survivor may have the last copy of a quorum write.
-//! - **A stuck change** has reached ReadBoth, so it cannot abort, and has then lost a majority of
-//!   some range. It waits until the nodes return, or the operator asks to remove them by force. The
-//!   change then *gives up* on those nodes, and requires all other owners instead of a majority.
-//!   The forced removal runs afterwards, as a separate change. Giving up loses no more data than if
-//!   the nodes had died after the change, because from ReadBoth on the new ring has every
-//!   acknowledged write. The decision is not persisted, so a new leader must be told again.
+//! - **A stuck change** waits for nodes that are down: it has reached ReadBoth and lacks a majority
+//!   of some range, or its [handover] needs them. It waits until they return, or the operator asks
+//!   to remove them by force. The change then *gives up* on those nodes, and requires all other
+//!   owners instead of a majority. The forced removal runs afterwards, as a separate change. The
+//!   decision is not persisted, so a new leader must be told again.
 //! - **Clearing the data** (`clear --data`) **and replacing voters** have no stages: fence, publish
 //!   one topology, and fence again.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod handover;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::handover::{Direction, awaited_node, handovers};
 use super::run::{ChangePhase, ChangeRun, fence_request};
 use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
@@ -125,6 +128,10 @@ impl Rebalance {
         if self.is_handing_back(run) {
             return advance_hand_back(run);
         }
+        let is_retiring = stage == Some(Stage::Retiring) && run.phase == ChangePhase::Fence;
+        if is_retiring && awaited_node(run, Direction::Forward).is_some() {
+            return false;
+        }
         if run.phase == ChangePhase::Fence
             && let Some(node) = missing_at_fence(run)
         {
@@ -168,9 +175,15 @@ impl Rebalance {
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId, is_new: bool) {
         let is_receiver = run.unfinished_streams().any(|stream| stream.receiver == node);
         let is_donor = run.unfinished_streams().any(|stream| stream.donor == node);
+        // A handover cannot abort. It skips the node if it can, and otherwise waits.
+        if let Some(direction) = self.handover(run) {
+            if awaited_node(run, direction).is_none() {
+                run.leave_out(node);
+            }
+            return;
+        }
+
         match (run.topology.stage(), &run.phase) {
-            // An abort waits for nobody, because it is the way out of a change that is stuck.
-            _ if self.is_handing_back(run) => run.leave_out(node),
             // The copy cannot do without a receiver or the leaving node.
             (Some(Stage::Copying), ChangePhase::Stream)
                 if is_receiver || is_required_leaver(run, node) =>
@@ -184,9 +197,43 @@ impl Rebalance {
             (Some(Stage::Copying), ChangePhase::Sync) => self.abort(run, node),
             // A node that misses its discard hands the ranges off when it returns.
             (_, ChangePhase::Finish) => run.leave_out(node),
-            // Retiring cannot abort. It skips the node if it can, and otherwise waits.
-            _ if is_handing_over(run) && has_enough_new_owners(run) => run.leave_out(node),
             _ => {}
+        }
+    }
+
+    /// Returns the direction of the [handover] whose ranges are being compared, pushed or fsynced.
+    pub fn handover(&self, run: &ChangeRun) -> Option<Direction> {
+        let is_transferring = match run.phase {
+            ChangePhase::Digest => !is_last_node_leaving(run),
+            ChangePhase::Stream | ChangePhase::Sync => true,
+            _ => false,
+        };
+        if !is_transferring {
+            None
+        } else if self.is_handing_back(run) {
+            Some(Direction::Back)
+        } else if run.topology.stage() == Some(Stage::Retiring) {
+            Some(Direction::Forward)
+        } else {
+            None
+        }
+    }
+
+    /// Fences the skipped nodes again if a handover has to wait. One of them may have recovered,
+    /// whereas the node that the change is waiting for may never return.
+    pub fn probe_silent_nodes(&self, run: &mut ChangeRun) {
+        let Some(direction) = self.handover(run) else { return };
+        if awaited_node(run, direction).is_none() {
+            return;
+        }
+
+        // A silent node with a request in flight needs no probe, because that request is resent.
+        let left_out: Vec<NodeId> = run
+            .silent_targets()
+            .filter(|&node| run.inflight.values().all(|sent| sent.to != node))
+            .collect();
+        for node in left_out {
+            run.send(node, fence_request(&run.topology), None);
         }
     }
 }
@@ -195,7 +242,10 @@ impl Rebalance {
 impl Rebalance {
     fn start_copying(&mut self, run: &mut ChangeRun) {
         match self.plan_copies(run) {
-            Ok(plan) => run.stream(plan),
+            Ok(plan) => {
+                run.moved.copied_without.extend(skipped_donors(run));
+                run.stream(plan);
+            }
             Err(node) => self.abort(run, node),
         }
         self.has_copied = true;
@@ -229,12 +279,18 @@ impl Rebalance {
                 // survivors push to each other.
                 let survivors = moved.old.without(&losers);
                 plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
+                // Without survivors, only foreign data can be left, such as that of an heir.
+                if survivors.is_empty() {
+                    let holders: Vec<NodeId> = run.with_foreign_data.iter().copied().collect();
+                    plan.add(StreamKind::Push, &holders, moved.new.as_slice(), moved.range);
+                }
             } else if gainers.is_empty() {
                 // Nobody replaces the owners that lose this range, so they push to those that keep
                 // it.
                 plan.add(StreamKind::Push, losers.as_slice(), moved.new.as_slice(), moved.range);
             }
         }
+        plan_foreign_data(run, &mut plan)?;
         Ok(plan)
     }
 
@@ -316,11 +372,11 @@ impl Rebalance {
     /// So matching digests prove as much as a key-by-key comparison.
     fn push_differences(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
-        for moved in run.topology.moves() {
-            for &loser in losers(moved).as_slice() {
-                for &owner in moved.new.as_slice() {
-                    if !self.digests_match(loser, owner, moved.range) {
-                        plan.add(StreamKind::Push, &[loser], &[owner], moved.range);
+        for handover in handovers(run, Direction::Forward) {
+            for &loser in handover.givers.as_slice() {
+                for &keeper in handover.keepers.as_slice() {
+                    if !self.digests_match(loser, keeper, handover.range) {
+                        plan.add(StreamKind::Push, &[loser], &[keeper], handover.range);
                     }
                 }
             }
@@ -394,7 +450,12 @@ impl Rebalance {
     /// Begins the way back to the old ring, because the change cannot do without the node `silent`.
     fn abort(&mut self, run: &mut ChangeRun, silent: NodeId) {
         self.aborted_by = Some(silent);
-        start_hand_back(run);
+        // An owner that has lost data becomes silent by refusing to be a donor, but it can receive.
+        run.silent.retain(|node| !(run.recovering.contains(node) && run.fenced.contains(node)));
+        // The hand-back depends on which owners have lost data by now, and a fence tells that.
+        if run.phase != ChangePhase::Fence {
+            run.fence_all();
+        }
     }
 
     /// Returns true from the decision to abort until the old ring is published.
@@ -406,10 +467,10 @@ impl Rebalance {
 /// Starts the next phase of an abort. Returns false if it has to wait.
 fn advance_hand_back(run: &mut ChangeRun) -> bool {
     match run.phase {
-        // A node has restarted, and may have lost what it had received.
+        ChangePhase::Fence if awaited_node(run, Direction::Back).is_some() => return false,
         ChangePhase::Fence => start_hand_back(run),
         ChangePhase::Stream => run.sync(BTreeMap::new()),
-        // The gainers drop their copies when they see this ring.
+        // A joiner stops when it sees this ring.
         ChangePhase::Sync => {
             let record = run.topology.next_record();
             run.publish(TopologyRecord { change: None, dead: Vec::new(), ..record });
@@ -419,22 +480,45 @@ fn advance_hand_back(run: &mut ChangeRun) -> bool {
     true
 }
 
-/// Has the gainers of each range push to the old owners that have lost data. Mostly there are none.
+/// Has the gainers push the ranges that are at risk to the old owners. Mostly there are none.
 fn start_hand_back(run: &mut ChangeRun) {
-    // Such an owner has become silent by refusing to be a donor, but it can receive.
-    let receivers: BTreeSet<NodeId> = run.recovering.intersection(&run.fenced).copied().collect();
-    run.silent.retain(|node| !receivers.contains(node));
-
     let mut plan = StreamPlan::default();
-    for moved in run.topology.moves() {
-        let gainers = moved.new.without(&moved.old);
-        for &owner in moved.old.as_slice() {
-            if receivers.contains(&owner) {
-                plan.add(StreamKind::Push, gainers.as_slice(), &[owner], moved.range);
-            }
+    for handover in handovers(run, Direction::Back) {
+        if handover.is_at_risk {
+            let (gainers, keepers) = (handover.givers.as_slice(), handover.keepers.as_slice());
+            plan.add(StreamKind::Push, gainers, keepers, handover.range);
         }
     }
     run.stream(plan);
+}
+
+/// Has a leaving node push its foreign data to the owners, because it could not hand that off
+/// later. An error names a silent owner that is needed.
+fn plan_foreign_data(run: &ChangeRun, plan: &mut StreamPlan) -> Result<(), NodeId> {
+    let mut holders = run.with_foreign_data.iter().copied();
+    let Some(leaver) = holders.find(|node| is_required_leaver(run, *node)) else { return Ok(()) };
+
+    // A removal moves none of these ranges.
+    for (range, owners) in run.topology.ranges().filter(|(_, owners)| !owners.contains(leaver)) {
+        if !run.has_majority(owners) {
+            return Err(owners.without(&run.responsive(owners)).as_slice()[0]);
+        }
+        plan.add(StreamKind::Push, &[leaver], owners.as_slice(), range);
+    }
+    Ok(())
+}
+
+/// Returns the silent old owners whose writes the copy would have read if they had answered. A
+/// write that is on less than a majority may now be on too few of the new owners.
+fn skipped_donors(run: &ChangeRun) -> Vec<NodeId> {
+    let mut skipped = Vec::new();
+    for moved in run.topology.moves() {
+        // An owner that keeps the range keeps its writes, but a longer list of owners needs more.
+        let needs_all = is_forced(run) || moved.new.len() > moved.old.len();
+        let donors = if needs_all { moved.old } else { losers(moved) };
+        skipped.extend(donors.without(&run.responsive(&donors)).as_slice());
+    }
+    skipped
 }
 
 /// Returns a silent node that the fence cannot do without.
@@ -489,13 +573,16 @@ fn remaining_node_without_vote(run: &ChangeRun) -> Option<NodeId> {
 }
 
 /// Returns a silent node among the `old` owners that a forced removal cannot do without, because a
-/// quorum write may be on none of those that respond. The new owners could form a quorum without
-/// that write.
+/// quorum write may be on none of those that respond, or those may have lost it. The new owners
+/// could form a quorum without that write.
 fn needed_survivor(run: &ChangeRun, old: &Replicas) -> Option<NodeId> {
-    let silent = old.without(&run.responsive(old));
-    if !is_forced(run) || silent.len() < Level::Quorum.need(old.len()) {
+    let may_lack_writes =
+        |node: &&NodeId| run.silent.contains(node) || run.recovering.contains(node);
+    let doubtful = old.as_slice().iter().filter(may_lack_writes).count();
+    if !is_forced(run) || doubtful < Level::Quorum.need(old.len()) {
         return None;
     }
+    let silent = old.without(&run.responsive(old));
     silent.as_slice().iter().copied().find(|node| !run.topology.record().dead.contains(node))
 }
 
@@ -561,63 +648,12 @@ fn is_last_node_leaving(run: &ChangeRun) -> bool {
     run.topology.record().next_members().is_empty() && !is_forced(run)
 }
 
-/// Returns true during the final handover: the phases of [`Stage::Retiring`] in which the losers
-/// compare and push their ranges. These cannot be aborted.
-pub fn is_handing_over(run: &ChangeRun) -> bool {
-    if run.topology.stage() != Some(Stage::Retiring) {
-        return false;
-    }
-    match run.phase {
-        ChangePhase::Digest => !is_last_node_leaving(run),
-        ChangePhase::Stream | ChangePhase::Sync => true,
-        _ => false,
-    }
-}
-
-/// Fences the skipped nodes again if the final handover lacks a majority. One of them may have
-/// recovered, whereas the node that the change is waiting for may never return.
-pub fn probe_silent_nodes(run: &mut ChangeRun) {
-    if !is_handing_over(run) || has_enough_new_owners(run) {
-        return;
-    }
-
-    // A silent node with a request in flight needs no probe, because that request is resent.
-    let left_out: Vec<NodeId> = run
-        .silent_targets()
-        .filter(|&node| run.inflight.values().all(|sent| sent.to != node))
-        .collect();
-    for node in left_out {
-        run.send(node, fence_request(&run.topology), None);
-    }
-}
-
-/// Returns true if enough new owners of every moving range answer, so that the old ones may
-/// discard: a majority, or all that were not given up.
-fn has_enough_new_owners(run: &ChangeRun) -> bool {
-    for moved in run.topology.moves() {
-        if run.has_majority(&moved.new) {
-            continue;
-        }
-        for node in moved.new.as_slice() {
-            if run.silent.contains(node) && !run.given_up.contains(node) {
-                return false;
-            }
-        }
-    }
-    true
-}
-
 /// Tells each loser to delete the ranges that it has handed over.
 fn discard_lost_ranges(run: &mut ChangeRun) {
     let mut lost: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
-    for moved in run.topology.moves() {
-        // If all new owners were given up, the old ones have the only copies. They keep them for
-        // the ring that follows.
-        if !moved.new.is_empty() && run.responsive(&moved.new).is_empty() {
-            continue;
-        }
-        for &loser in losers(moved).as_slice() {
-            lost.entry(loser).or_default().push(moved.range);
+    for handover in handovers(run, Direction::Forward) {
+        for &loser in handover.givers.as_slice() {
+            lost.entry(loser).or_default().push(handover.range);
         }
     }
     run.discard(lost);

@@ -206,7 +206,7 @@ impl Repair {
         // A floor declares every missing key deleted, so the comparison must see every write. It
         // could miss one if a node is silent, has lost data, or holds data outside its own ranges.
         self.may_raise_floors =
-            run.silent.is_empty() && run.recovering.is_empty() && !run.has_foreign_data;
+            run.silent.is_empty() && run.recovering.is_empty() && run.with_foreign_data.is_empty();
         let skips_comparison = self.owners_are_equal && self.may_raise_floors;
 
         let mut by_owners: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();

@@ -95,12 +95,12 @@ pub struct ChangeRun {
     /// The nodes that the change no longer waits for, because the operator has since asked to
     /// remove them by force. They become silent too.
     pub given_up: BTreeSet<NodeId>,
-    /// The nodes that reported at a fence that they lost data.
+    /// The nodes that reported that they lost data, at a fence or in a refusal.
     pub recovering: BTreeSet<NodeId>,
     /// The nodes that reported at a fence that they lost their vote.
     pub lost_vote: BTreeSet<NodeId>,
-    /// True if a node reported at a fence that it holds data outside its ranges.
-    pub has_foreign_data: bool,
+    /// The nodes that reported at a fence that they may hold data outside their ranges.
+    pub with_foreign_data: BTreeSet<NodeId>,
     /// The newest version that a node reported at a fence.
     pub newest: Version,
     /// The streams of the last `Stream` phase.
@@ -129,7 +129,7 @@ impl ChangeRun {
             given_up: BTreeSet::new(),
             recovering: BTreeSet::new(),
             lost_vote: BTreeSet::new(),
-            has_foreign_data: false,
+            with_foreign_data: BTreeSet::new(),
             newest: Version::ZERO,
             streams: Vec::new(),
             stream_queue: StreamQueue::default(),
@@ -221,10 +221,14 @@ impl ChangeRun {
 
     /// Sends the topology to all nodes, except those that are removed by force.
     pub fn fence_all(&mut self) {
-        let dead = &self.topology.record().dead;
+        let record = self.topology.record();
+        // A change that can abort does so if it lacks a majority, so it counts the nodes that it
+        // has given up like other silent ones.
+        let can_abort = record.change.is_some() && record.can_abort();
         let mut targets = Vec::new();
         for member in self.topology.nodes() {
-            if !dead.contains(&member.id) && !self.given_up.contains(&member.id) {
+            let is_skipped = self.given_up.contains(&member.id) && !can_abort;
+            if !record.dead.contains(&member.id) && !is_skipped {
                 targets.push(member.id);
             }
         }
@@ -351,7 +355,9 @@ impl ChangeRun {
         if condition.lost_vote {
             self.lost_vote.insert(from);
         }
-        self.has_foreign_data |= condition.has_foreign_data;
+        if condition.has_foreign_data {
+            self.with_foreign_data.insert(from);
+        }
     }
 
     /// Passes the reply to `request` on to the stream with that `index`.

@@ -51,6 +51,18 @@ impl TopologyRecord {
             .collect()
     }
 
+    /// Returns the node that the change in progress adds to the ring, if any.
+    pub fn joiner(&self) -> Option<NodeId> {
+        let mut next = self.next_members().iter().map(|member| member.id);
+        next.find(|node| self.members.iter().all(|member| member.id != *node))
+    }
+
+    /// Returns the member that the change in progress removes without force, if any.
+    pub fn leaver(&self) -> Option<&Member> {
+        let mut leavers = self.members.iter().filter(|member| self.is_leaving(member.id));
+        leavers.find(|member| !self.dead.contains(&member.id))
+    }
+
     /// Returns true if the change can no longer abort and every node of its next ring is `gone`.
     pub fn loses_next_ring(&self, gone: &BTreeSet<NodeId>) -> bool {
         !self.can_abort() && self.next_members().iter().all(|member| gone.contains(&member.id))

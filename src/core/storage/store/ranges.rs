@@ -290,13 +290,11 @@ impl Store {
     /// Adopts a topology, after which the store accepts only requests at `epoch`. Does nothing
     /// unless `epoch` is newer.
     ///
-    /// It also discards the ranges `discard`, and all entries up to `cleared_before`. It locks all
-    /// shards at once.
+    /// It also discards all entries up to `cleared_before`. It locks all shards at once.
     pub fn raise_epoch(
         &self,
         epoch: Epoch,
         topology: &[u8],
-        discard: &[TokenRange],
         cleared_before: Version,
     ) -> StoreResult<WalPosition> {
         // A new epoch frees the read-ahead buffer. Its lock must be taken before `control`, so the
@@ -313,12 +311,10 @@ impl Store {
         // With all shards locked, no put that was checked against the old epoch can land after the
         // new one.
         let mut shards: Vec<_> = self.table.lock_each().collect();
-        self.discard_locked(&mut control, &mut shards, epoch, discard, Version::MAX)?;
         self.discard_locked(&mut control, &mut shards, epoch, &[TokenRange::ALL], cleared_before)?;
 
-        // Log the topology last, because once it is logged the discards are never repeated. A crash
-        // that keeps only the discards is harmless: the node does not serve those ranges at the
-        // older epoch, or they are being cleared anyway.
+        // Log the topology last, because once it is logged the discard is never repeated. A crash
+        // that keeps only the discard is harmless, because those entries are being cleared anyway.
         self.append(&mut control, epoch, RecordBody::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
         Ok(control.position)

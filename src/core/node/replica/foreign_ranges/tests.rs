@@ -1,6 +1,8 @@
 use super::*;
+use crate::ring::topology::Stage;
 use crate::ring::topology::Stage::{Copying, Fencing, ReadBoth, Retiring};
 use crate::types::Epoch;
+use crate::types::NodeId;
 
 /// Returns a topology with the given members, and optionally a ring change in progress.
 fn topology(epoch: u64, members: &[u32], change: Option<(Stage, &[u32])>) -> Topology {
@@ -12,12 +14,6 @@ fn topology(epoch: u64, members: &[u32], change: Option<(Stage, &[u32])>) -> Top
     record.members = ring(members);
     record.change = change.map(|(stage, next)| (stage, ring(next)));
     Topology::new(record)
-}
-
-/// Returns true if `some` is not empty and all its endpoints lie in `ranges`.
-fn covers(ranges: &[TokenRange], some: &[TokenRange]) -> bool {
-    let is_in = |token| ranges.iter().any(|range| range.contains(token));
-    !some.is_empty() && some.iter().all(|range| is_in(range.first) && is_in(range.last))
 }
 
 #[test]
@@ -56,29 +52,10 @@ fn new_node_has_missed_nothing() {
 }
 
 #[test]
-fn abort_drops_only_pending_ranges() {
-    // node3 leaves: with two replicas, node1 and node2 each gain what it shared with the other.
+fn abort_may_leave_foreign_data() {
     let (members, left) = (&[1, 2, 3][..], &[1, 2][..]);
-    let old = topology(8, members, None);
-
     for stage in [Fencing, Copying] {
         let known = topology(7, members, Some((stage, left)));
-        let dropped = dropped_ranges(NodeId(1), &known, &old);
-        let foreign: Vec<TokenRange> = old.foreign_ranges(NodeId(1)).collect();
-        assert!(covers(&foreign, &dropped), "{stage:?}");
-        assert!(covers(&dropped, &foreign), "{stage:?}");
-        assert_eq!(dropped_ranges(NodeId(3), &known, &old), [], "it gains nothing");
-        assert_eq!(
-            dropped_ranges(NodeId(1), &known, &topology(8, left, None)),
-            [],
-            "it came to its end"
-        );
-        assert_eq!(
-            dropped_ranges(NodeId(1), &known, &topology(8, members, Some((ReadBoth, left)))),
-            []
-        );
+        assert!(may_leave_foreign_data(&known, &topology(8, members, None)), "{stage:?}");
     }
-
-    let known = topology(7, members, Some((ReadBoth, left)));
-    assert_eq!(dropped_ranges(NodeId(1), &known, &old), [], "from here on nothing is called off");
 }

@@ -209,12 +209,7 @@ fn compaction_drops_obsolete_control_records() {
     for epoch in 1..6 {
         put(&store, epoch, &entry(epoch));
         store
-            .raise_epoch(
-                Epoch(epoch),
-                format!("topology {epoch}").as_bytes(),
-                &[],
-                version(epoch / 2),
-            )
+            .raise_epoch(Epoch(epoch), format!("topology {epoch}").as_bytes(), version(epoch / 2))
             .unwrap();
         store.discard(Epoch(epoch), &[TokenRange::ALL]).unwrap();
         store.log_clock(Time(epoch)).unwrap();
@@ -527,9 +522,7 @@ fn maintain_once(store: &Store) {
 fn clear_frees_space_without_further_writes() {
     let disk = MemoryDisk::new();
     let store = tenth_of_a_segment(&disk);
-    store
-        .commit(store.raise_epoch(store.epoch().next(), b"ring", &[], version(1)).unwrap())
-        .unwrap();
+    store.commit(store.raise_epoch(store.epoch().next(), b"ring", version(1)).unwrap()).unwrap();
     maintain_once(&store);
     assert!(
         store.stats().counters.log_bytes < 1_000,

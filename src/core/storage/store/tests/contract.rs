@@ -64,7 +64,7 @@ fn unchanged_floor_logs_nothing() {
 fn wrong_epoch_is_refused() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &entry(10));
-    store.raise_epoch(Epoch(5), b"five", &[], Version::ZERO).unwrap();
+    store.raise_epoch(Epoch(5), b"five", Version::ZERO).unwrap();
 
     for epoch in [Epoch(4), Epoch(6)] {
         let refusals = [
@@ -83,22 +83,22 @@ fn wrong_epoch_is_refused() {
 }
 
 #[test]
-fn raise_epoch_discards_clears_and_persists() {
+fn raise_epoch_clears_and_persists() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     for number in 0..40 {
         put(&store, number, &entry(10 + number));
     }
-    let position = store.raise_epoch(Epoch(3), b"three", &[upper_half()], version(30)).unwrap();
-    let again = store.raise_epoch(Epoch(3), b"other", &[TokenRange::ALL], version(99)).unwrap();
-    let lower = store.raise_epoch(Epoch(2), b"other", &[TokenRange::ALL], version(99)).unwrap();
+    let position = store.raise_epoch(Epoch(3), b"three", version(30)).unwrap();
+    let again = store.raise_epoch(Epoch(3), b"other", version(99)).unwrap();
+    let lower = store.raise_epoch(Epoch(2), b"other", version(99)).unwrap();
     assert_eq!(
         [again, lower],
         [position, position],
         "not newer: nothing done, but still to be waited for"
     );
 
-    let kept = |number: &u64| *number > 20 && !upper_half().contains(key(*number).token());
+    let kept = |number: &u64| *number > 20;
     let mut expected: Vec<_> =
         (0..40).filter(kept).map(|number| (key(number), entry(10 + number))).collect();
     expected.sort_by(|one, other| one.0.cmp(&other.0));
@@ -170,7 +170,7 @@ fn floor_refuses_old_versions() {
 fn discard_resets_floor() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(20)).unwrap();
-    store.raise_epoch(Epoch(1), b"", &[], version(5)).unwrap();
+    store.raise_epoch(Epoch(1), b"", version(5)).unwrap();
     store.discard(Epoch(1), &[TokenRange::ALL]).unwrap();
     assert!(
         matches!(put(&store, 1, &entry(10)), PutResult::Applied { .. }),
@@ -460,7 +460,7 @@ fn clock_and_recovering_flag_are_restored() {
 fn clear_counts_as_newest_version() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
-    store.raise_epoch(Epoch(1), b"", &[], version(99)).unwrap();
+    store.raise_epoch(Epoch(1), b"", version(99)).unwrap();
     store.sync().unwrap();
     let (_, restored) = open(&disk.after_power_loss(), 4_096);
     assert_eq!(restored.newest, Some(version(99)), "a stamp below it would be refused");
@@ -598,7 +598,7 @@ fn verify_reports_each_inconsistency() {
         get(&store, 1);
         put(&store, 2, &tombstone(11));
         store.raise_floor(store.epoch(), &[upper_half()], version(5)).unwrap();
-        store.raise_epoch(Epoch(1), b"one", &[], Version::ZERO).unwrap();
+        store.raise_epoch(Epoch(1), b"one", Version::ZERO).unwrap();
         assert_sound(&store);
 
         damage(&store);
@@ -685,7 +685,7 @@ fn rolled_back_store_absorbs_below_floor() {
         assert_eq!(store.absorb(store.epoch(), &key(number), &entry(time)).is_ok(), lacks);
         lacks
     };
-    store.raise_epoch(Epoch(1), b"ring", &[], version(2)).unwrap();
+    store.raise_epoch(Epoch(1), b"ring", version(2)).unwrap();
     put(&store, 1, &tombstone(6));
     store.raise_floor(Epoch(1), &[TokenRange::ALL], version(9)).unwrap();
     store.set_recovering(true).unwrap();

@@ -9,7 +9,7 @@ const SEGMENT: u32 = 512;
 /// Writes a WAL worth compacting: overwritten and deleted keys, discards, floors, a topology. Every
 /// tenth step fsyncs, including the last.
 fn write(store: &Store) {
-    store.raise_epoch(Epoch(1), b"one", &[], version(2)).unwrap();
+    store.raise_epoch(Epoch(1), b"one", version(2)).unwrap();
     for time in 10..90 {
         let entry = if time % 5 == 0 { tombstone(time) } else { entry(time) };
         commit(store, put(store, time % 11, &entry));
@@ -18,7 +18,7 @@ fn write(store: &Store) {
             store.raise_floor(store.epoch(), &[TokenRange::ALL], version(30)).unwrap();
         }
     }
-    store.raise_epoch(Epoch(2), b"two", &[], version(2)).unwrap();
+    store.raise_epoch(Epoch(2), b"two", version(2)).unwrap();
     store.sync().unwrap();
 }
 

@@ -13,7 +13,7 @@ enum Action {
     Commit,
     Sync,
     Discard(Vec<TokenRange>),
-    RaiseEpoch { by: u64, discard: Vec<TokenRange>, cleared: u64 },
+    RaiseEpoch { by: u64, cleared: u64 },
     Promise(TokenRange, u64),
     RaiseFloor(TokenRange, u64),
     DropDeleted(u64, u64),
@@ -57,7 +57,7 @@ fn range() -> impl Strategy<Value = TokenRange> {
 
 fn action() -> impl Strategy<Value = Action> {
     let put = (0..KEYS, entries(), prop_oneof![19 => Just(0_u64), 1 => Just(1)], any::<bool>());
-    let raise = (0_u64..3, eighths(), prop_oneof![3 => Just(0_u64), 1 => 1_u64..30]);
+    let raise = (0_u64..3, prop_oneof![3 => Just(0_u64), 1 => 1_u64..30]);
     prop_oneof![
         40 => put.prop_map(|(number, entry, epoch_off, is_new)| Action::Put {
             number,
@@ -69,7 +69,7 @@ fn action() -> impl Strategy<Value = Action> {
         6 => Just(Action::Commit),
         3 => Just(Action::Sync),
         2 => eighths().prop_map(Action::Discard),
-        2 => raise.prop_map(|(by, discard, cleared)| Action::RaiseEpoch { by, discard, cleared }),
+        2 => raise.prop_map(|(by, cleared)| Action::RaiseEpoch { by, cleared }),
         3 => (range(), 1_u64..40).prop_map(|(range, floor)| Action::RaiseFloor(range, floor)),
         3 => (range(), 1_u64..40).prop_map(|(range, upto)| Action::Promise(range, upto)),
         2 => (0..KEYS, 1_u64..60).prop_map(|(number, floor)| Action::DropDeleted(number, floor)),
@@ -232,7 +232,7 @@ impl Machine {
                 self.synced();
             }
             Action::Discard(ranges) => self.discard(&ranges),
-            Action::RaiseEpoch { by, discard, cleared } => self.raise_epoch(by, &discard, cleared),
+            Action::RaiseEpoch { by, cleared } => self.raise_epoch(by, cleared),
             Action::RaiseFloor(range, floor) => {
                 let position =
                     self.store.raise_floor(self.state.epoch, &[range], version(floor)).unwrap();
@@ -359,16 +359,15 @@ impl Machine {
         self.cached.retain(|(key, _)| self.state.versions.contains_key(key));
     }
 
-    fn raise_epoch(&mut self, by: u64, discard: &[TokenRange], cleared: u64) {
+    fn raise_epoch(&mut self, by: u64, cleared: u64) {
         let epoch = Epoch(self.state.epoch.0 + by);
         let cleared = (cleared > 0).then(|| version(cleared));
         let upto = cleared.unwrap_or(Version::ZERO);
-        let position = self.store.raise_epoch(epoch, b"topology", discard, upto).unwrap();
+        let position = self.store.raise_epoch(epoch, b"topology", upto).unwrap();
         self.wait_for(position);
         if by == 0 {
             return;
         }
-        self.record(|state| discard.iter().for_each(|range| state.discard(*range)));
         self.record(|state| {
             state.versions.retain(|_, entry| entry.version > upto);
             state.cleared = state.cleared.max(cleared);

@@ -52,7 +52,7 @@ fn new_epoch_frees_the_buffer_of_an_abandoned_stream() {
     disk.fail_reads_after(1, ReadFault::Error);
     assert!(stream(&store, TokenRange::ALL, &limits).is_err(), "another stream has the memory");
 
-    store.raise_epoch(store.epoch().next(), b"topology", &[], Version::ZERO).unwrap();
+    store.raise_epoch(store.epoch().next(), b"topology", Version::ZERO).unwrap();
     disk.fail_reads_after(1, ReadFault::Error);
     assert_eq!(stream(&store, TokenRange::ALL, &limits).unwrap(), 300);
 }

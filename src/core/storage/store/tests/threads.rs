@@ -96,7 +96,7 @@ fn log_matches_table_after_concurrent_operations() {
             1 => drop(store.raise_floor(store.epoch(), &[range], version(900 + step))),
             2 => {
                 let next = Epoch(store.epoch().0 + 1);
-                store.raise_epoch(next, b"next", &[range], version(step)).unwrap();
+                store.raise_epoch(next, b"next", version(step)).unwrap();
             }
             3 => drop(contents(&store)),
             _ => {}
@@ -136,7 +136,7 @@ fn raise_epoch_fences_concurrent_puts() {
             while puts.load(Ordering::Relaxed) < enough {
                 std::thread::yield_now();
             }
-            store.raise_epoch(Epoch(epoch), b"", &[], Version::ZERO).unwrap();
+            store.raise_epoch(Epoch(epoch), b"", Version::ZERO).unwrap();
         }
         stop.store(true, Ordering::Relaxed);
     });
