@@ -320,7 +320,9 @@ fn operate(
             administer(backend, AdminCommand::RemoveNodes { names, force }, progress)
         }
         OperatorCommand::Restart { words } => faults::restart(backend, words, progress),
-        OperatorCommand::Repair => administer(backend, AdminCommand::Repair, progress),
+        OperatorCommand::Repair { force } => {
+            administer(backend, AdminCommand::repair(force), progress)
+        }
         OperatorCommand::ClearData { confirmed: true } => {
             administer(backend, AdminCommand::ClearData, progress)
         }
@@ -346,7 +348,7 @@ pub(crate) fn admin_name(command: &AdminCommand) -> &'static str {
         AdminCommand::AddNode { .. } => "addnode",
         AdminCommand::RemoveNodes { .. } => "removenode",
         AdminCommand::Restart { .. } => "restart",
-        AdminCommand::Repair => "repair",
+        AdminCommand::Repair | AdminCommand::ForceRepair => "repair",
         AdminCommand::ClearData => "clear",
     }
 }

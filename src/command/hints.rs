@@ -146,12 +146,9 @@ impl<'a> Hints<'a> {
 
             Error::LeavingNodeDown { label } => self.restart_or_remove(slice::from_ref(label)),
             Error::LeavingNodeUp { .. } => "name it in a command of its own".to_owned(),
-            Error::LeavingNodeUnheard { label } => format!(
-                "{}, or give up the keys that only it holds with `kill {label}; removenode {label} \
-                 --force`",
-                self.wait(&[])
-            ),
-            Error::LeavingNodeSuspect { .. } => format!("{}, then try again", self.wait(&[])),
+            Error::LeavingNodeUnheard { .. } | Error::LeavingNodeSuspect { .. } => {
+                format!("{}, then try again", self.wait(&[]))
+            }
             Error::LastCopy { .. }
                 if let Target::Simulator(obstacles) = &self.target
                     && obstacles.has_clients =>
@@ -161,13 +158,24 @@ impl<'a> Hints<'a> {
             }
             Error::LastCopy { .. } => "add another node first, or delete the keys".to_owned(),
             Error::NoVoterStays { .. } => "add a node first".to_owned(),
+            Error::NoMemberStays { label } => match &self.target {
+                // A member that a forced removal has given up must not start again.
+                Target::Simulator(obstacles) => {
+                    self.restart(&simulated::restartable_member(obstacles, label))
+                }
+                _ => self.restart(slice::from_ref(label)),
+            },
             Error::NoLeader(reason) | Error::ChangeHasNoLeader { reason, .. } => {
                 self.elect(&reason.lost)
+            }
+            Error::RemovalBegun(cause) if matches!(**cause, Error::ReceiverDown { .. }) => {
+                return self.hint(cause);
             }
             Error::RemovalBegun(_) => {
                 "start any other node that is down, then repeat the removal with all lost nodes"
                     .to_owned()
             }
+            Error::VotersAppointed(cause) => return self.hint(cause),
             Error::ChangeForgotten { gone } => self.forgotten_change(gone),
             Error::LeaderSteppedDown => "check the ring with `GET /ring`".to_owned(),
             Error::ChangeInProgress { awaited, .. } if !awaited.is_empty() => {
@@ -192,11 +200,7 @@ impl<'a> Hints<'a> {
             Error::ReceiverRecovering { awaited, .. } => {
                 format!("{}, then try again", self.restart(awaited))
             }
-            Error::ReceiverDown { label, leavers } => format!(
-                "{}, or remove it too with {}",
-                self.restart(slice::from_ref(label)),
-                self.forced_removal(leavers)
-            ),
+            Error::ReceiverDown { label, leavers } => self.restart_or_remove_all(label, leavers),
 
             Error::Unsupported { instead, .. } => match (instead, &self.target) {
                 (Some(instead), _) => (*instead).to_owned(),
@@ -212,12 +216,6 @@ impl<'a> Hints<'a> {
 
     /// Says how to get a leader, given the nodes that prevent an election.
     pub(crate) fn elect(&self, lost: &LostMajority) -> String {
-        if let Target::Simulator(obstacles) = &self.target
-            && let Some(advice) = simulated::regain_votes(obstacles)
-        {
-            return advice;
-        }
-
         // An unfinished forced removal has appointed new voters, so the old ones must stay down.
         if lost.has_appointment && !lost.down.is_empty() {
             let removal = self.forced_removal(&lost.down);
@@ -237,17 +235,14 @@ impl<'a> Hints<'a> {
             };
         }
 
-        if let Some(voter) = lost.without_vote.first() {
-            let remedy = match self.target {
-                Target::Simulator(_) | Target::Prompt => {
-                    format!("give up on it with `kill {voter}; removenode {voter} --force`")
-                }
-                Target::Client | Target::Node => format!(
-                    "stop it, remove it with {}, and let it join with a new directory",
-                    self.forced_removal(slice::from_ref(voter))
-                ),
-            };
-            return format!("no leader can restore the vote of {voter}, so {remedy}");
+        if !lost.without_vote.is_empty() {
+            // A voter that is only paused may give the others their majority back.
+            if let Target::Simulator(obstacles) = &self.target
+                && let commands @ [_, ..] = &simulated::resume_voters(obstacles)[..]
+            {
+                return suggest(commands);
+            }
+            return self.regain_votes(&lost.without_vote);
         }
 
         // No voter is down or has lost its vote, so the election only needs time.
@@ -255,6 +250,15 @@ impl<'a> Hints<'a> {
             Target::Simulator(obstacles) => simulated::await_election(obstacles),
             _ => "try again in a few seconds".to_owned(),
         }
+    }
+
+    /// Says how to get a leader if all members run, but too many have lost their votes.
+    fn regain_votes(&self, without_vote: &[String]) -> String {
+        format!(
+            "run {} to appoint new voters, so that a leader can restore {}",
+            self.command("repair --force"),
+            first_names(without_vote, MAX_LISTED)
+        )
     }
 
     /// Says how to bring nodes back.
@@ -278,6 +282,19 @@ impl<'a> Hints<'a> {
         format!("{}{}", self.restart(names), self.or_remove(names))
     }
 
+    /// Says how to go on with a forced removal that needs the node `label`, which is down too.
+    /// `leavers` are the nodes to remove and all others that are down.
+    fn restart_or_remove_all(&self, label: &str, leavers: &[String]) -> String {
+        let restart = self.restart(&[label.to_owned()]);
+        if let Target::Simulator(obstacles) = &self.target
+            && !simulated::leaves_member(obstacles, leavers)
+        {
+            return restart;
+        }
+        let removal = self.forced_removal(leavers);
+        format!("{restart}, or, if every node that is down is lost for good, {removal}")
+    }
+
     /// Returns a clause that offers a forced removal, or nothing if the simulator rules it out.
     fn or_remove(&self, names: &[String]) -> String {
         if let Target::Simulator(obstacles) = &self.target
@@ -291,8 +308,20 @@ impl<'a> Hints<'a> {
     }
 
     fn forced_removal(&self, names: &[String]) -> String {
+        let mut names = names.to_vec();
+        // The simulator accepts no forced removal that omits the nodes of an unfinished one.
+        if let Target::Simulator(obstacles) = &self.target {
+            let mut given_up = simulated::given_up(obstacles);
+            given_up.retain(|name| !names.contains(name));
+            names.extend(given_up);
+        }
+        self.command(&format!("removenode {} --force", names.join(" ")))
+    }
+
+    /// Quotes a command of the prompt, which a user of the HTTP API has yet to open.
+    fn command(&self, command: &str) -> String {
         let place = if matches!(self.target, Target::Node) { " in `kvsim client`" } else { "" };
-        format!("`removenode {} --force`{place}", names.join(" "))
+        format!("`{command}`{place}")
     }
 
     /// Says how to let the cluster catch up. The simulator's advice also restarts the nodes in
@@ -343,7 +372,14 @@ impl<'a> Hints<'a> {
 
         let mut commands: Vec<String> = gone.iter().map(|name| format!("restart {name}")).collect();
         commands.push("advance 5s".to_owned());
-        commands.extend(gone.iter().map(|name| format!("kill {name}")));
+        for name in gone {
+            // A node that has left the ring stops by itself.
+            let has_left = matches!(&self.target, Target::Simulator(obstacles)
+                if !simulated::is_member(obstacles, name));
+            if !has_left {
+                commands.push(format!("kill {name}"));
+            }
+        }
         format!("{} so that the others learn of it, then try again", suggest(&commands))
     }
 
@@ -390,9 +426,9 @@ impl<'a> Hints<'a> {
             NodeOutage::Joining => "wait until it has joined, or ask another node".to_owned(),
             // The WAL may have lost the ring too, and with it the other members' names.
             NodeOutage::RolledBack(wait) if wait.nodes.is_empty() => {
-                "start the nodes that are down, remove lost ones with `removenode --force`, or use \
-                 `--recover alone` if this is the only member (if all are up, `POST /repair` on \
-                 another node shows what is missing)"
+                "start the nodes that are down, or use `--recover alone` if this is the only \
+                 member (if all are up and no leader restores it, run `repair --force` in \
+                 `kvsim client`)"
                     .to_owned()
             }
             NodeOutage::Recovering(wait) | NodeOutage::RolledBack(wait) => self.restore(wait),
@@ -403,8 +439,8 @@ impl<'a> Hints<'a> {
     /// Says how to unblock the restore of a node that has lost data, and waits for `wait.nodes`.
     fn restore(&self, wait: &RestoreWait) -> String {
         if wait.nodes.is_empty() {
-            "wait until the leader has restored it (if it does not, `POST /repair` shows why)"
-                .to_owned()
+            let repair = self.command("repair");
+            format!("wait until the leader has restored it (if it does not, {repair} shows why)")
         } else if wait.can_remove {
             self.restart_or_remove(&wait.nodes)
         } else {

@@ -528,6 +528,7 @@ impl Response {
             }
             Response::Planned(steps) => &steps[0].change.notes,
             Response::Admin(AdminResult::Restarted(report)) => &report.notes,
+            Response::Admin(AdminResult::Reappointed { notes, .. }) => notes,
             Response::Faulted(report) => &report.notes,
             Response::Healed(report) => &report.notes,
             Response::Checked { report, .. } => &report.notes,

@@ -140,9 +140,13 @@ pub enum Error {
     NoLeader(NoLeaderReason),
     /// E204: none of the nodes that are `staying` after a removal can vote.
     NoVoterStays { staying: Vec<String> },
-    /// E204 or E301: the inner error has stopped a forced removal partway. **The cluster may
+    /// E136: a removal names every member, and `label` is one of those, which are all down.
+    NoMemberStays { label: String },
+    /// The inner error has stopped a forced removal partway. **The cluster may
     /// already have given up on the nodes to remove**, so they must not be started again.
     RemovalBegun(Box<Error>),
+    /// The inner error has stopped a forced repair after **it had appointed new voters**.
+    VotersAppointed(Box<Error>),
     /// E204: only the nodes in `gone` know of the last join, removal or clear. `gone` is empty if
     /// every node that knew of it has lost it from its WAL.
     ChangeForgotten { gone: Vec<String> },
@@ -225,6 +229,7 @@ impl Error {
             Error::NodeExists { .. } => ErrorCode::NodeExists,
             Error::NoNodes => ErrorCode::NoNodes,
             Error::NodeDown { .. }
+            | Error::NoMemberStays { .. }
             | Error::LeavingNodeDown { .. }
             | Error::LeavingNodeSuspect { .. }
             | Error::LeavingNodeUp { .. }
@@ -260,7 +265,7 @@ impl Error {
             | Error::NoVoterStays { .. }
             | Error::ChangeForgotten { .. }
             | Error::LeaderSteppedDown => ErrorCode::NoLeader,
-            Error::RemovalBegun(cause) => cause.code(),
+            Error::RemovalBegun(cause) | Error::VotersAppointed(cause) => cause.code(),
             Error::ChangeInProgress { .. }
             | Error::ChangeUnfinished { .. }
             | Error::ChangeBlocked { .. }
@@ -293,6 +298,7 @@ impl Error {
             | Error::ChangeUnfinished { .. }
             | Error::ChangeBlocked { .. }
             | Error::RemovalBegun(_)
+            | Error::VotersAppointed(_)
             | Error::ChangeHasNoLeader { .. } => true,
             Error::Storage(error) => error.is_indeterminate(),
             Error::External(diagnostic) => diagnostic.is_indeterminate,
@@ -314,9 +320,10 @@ impl Error {
     #[doc(hidden)]
     pub fn after_giving_up(self) -> Error {
         match self {
-            Error::NoLeader(_) | Error::NoVoterStays { .. } | Error::ChangeInProgress { .. } => {
-                Error::RemovalBegun(Box::new(self))
-            }
+            Error::NoLeader(_)
+            | Error::NoVoterStays { .. }
+            | Error::ChangeInProgress { .. }
+            | Error::ReceiverDown { .. } => Error::RemovalBegun(Box::new(self)),
             other => other,
         }
     }

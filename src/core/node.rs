@@ -80,7 +80,7 @@ use crate::protocol::agent::{
     Agent, AgentEvent, AgentMessage, AgentOptions, AgentOutbox, ChangeId, DurableState,
     DurableWrite,
 };
-use crate::protocol::election::HardState;
+use crate::protocol::election::{HardState, TopologyOrder};
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::{HybridClock, is_from_future};
@@ -577,11 +577,15 @@ impl Node {
                 let id = self.lead(now, change.clone());
                 Ok(Admitted::Started(id, change))
             }
-            Decision::Appoint(voters) => {
+            Decision::Appoint(record) => {
                 let before = self.appointment_epoch();
+                // As for a lone node, the wall clock in microseconds exceeds any term.
+                let lost_up_to =
+                    TopologyOrder { term: now.wall.0, epoch: self.control.witness.newest_epoch() };
                 self.with_agent(now, |agent, now, random, out| {
-                    agent.appoint(now, voters, random, out)
+                    agent.appoint(now, record, lost_up_to, random, out)
                 });
+                self.control.report_health(&self.local);
                 // The election ignores a repeated appointment.
                 if self.appointment_epoch() == before {
                     return Err(Rejection::Electing);

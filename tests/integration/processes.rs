@@ -9,6 +9,7 @@ mod fd_limit;
 mod formation;
 mod health;
 mod http;
+mod last_copies;
 mod late_effects;
 mod load;
 mod logging;

@@ -195,8 +195,8 @@ pub enum OperatorCommand {
     PlanAddNode { names: Vec<String>, weight: f64, zone: Option<Zone> },
     /// `plan removenode ID ..`
     PlanRemoveNode { names: Vec<String> },
-    /// `repair`
-    Repair,
+    /// `repair [--force]`
+    Repair { force: bool },
     /// `clear --data [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
     ClearData { confirmed: bool },
     /// `restart ID ..`. The words are a [list of nodes](crate::command::node_list).
@@ -488,7 +488,7 @@ impl OperatorCommand {
             }
             Self::Restart { words } => words.iter_mut().collect(),
             Self::PlanAddNode { .. }
-            | Self::Repair
+            | Self::Repair { .. }
             | Self::ClearData { .. }
             | Self::Consistency { .. } => Vec::new(),
         }

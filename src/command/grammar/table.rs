@@ -310,8 +310,11 @@ pub static SPECS: &[Spec] = &[
         .brief("bring all replicas up to date")
         .see_also(&["heal", "config repair D"])
         .on_engines("use `heal` or `restart`, then `wait failover`")
+        .flags(&[switch("--force", "appoints new voters if corrupt logs leave no leader")])
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
-        .build(|_| Ok(Command::Operator(OperatorCommand::Repair))),
+        .build(|args| {
+            Ok(Command::Operator(OperatorCommand::Repair { force: args.has("--force") }))
+        }),
     command(Look, "explain", Need::Time, Writes, &[OPERATION, OPTIONAL_KEY, OPTIONAL_VALUE])
         .brief("run a `put` or a `get`, and show its messages")
         .on_nodes("use `where KEY` to list the replicas, or run `kvsim` to see simulated messages")

@@ -201,7 +201,10 @@ impl Hints<'_> {
         if let Some(wait) = restore {
             if wait.nodes.is_empty() {
                 // No node is known to block the restore, so it needs a leader, or only time.
-                return simulated::regain_votes(obstacles).unwrap_or_else(|| self.wait(&names));
+                return match &simulated::lost_votes(obstacles)[..] {
+                    [] => self.wait(&names),
+                    without_vote => self.regain_votes(without_vote),
+                };
             }
             names.extend(wait.nodes.iter().cloned());
             let removal = if wait.can_remove { self.or_remove(&wait.nodes) } else { String::new() };

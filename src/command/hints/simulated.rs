@@ -42,8 +42,7 @@ pub(super) fn end_faults(obstacles: &Obstacles, names: &[String]) -> Vec<String>
 
     // A forced removal has given up on these nodes, so they must not restart. Finish the removal.
     if nodes.iter().any(|node| node.is_given_up) {
-        let leavers = names_where(obstacles, |node| node.is_given_up);
-        commands.push(format!("removenode {} --force", leavers.join(" ")));
+        commands.push(format!("removenode {} --force", given_up(obstacles).join(" ")));
     }
 
     // Ending a fault does not shorten the I/O that has begun. Wait for it, rounding the time up.
@@ -80,22 +79,22 @@ pub(super) fn settle(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
     commands
 }
 
-/// Says how to get a leader if all members have lost their votes along with part of their WALs.
-/// Otherwise returns `None`.
-pub(super) fn regain_votes(obstacles: &Obstacles) -> Option<String> {
-    let members: Vec<_> = obstacles.nodes.iter().filter(|node| node.is_member).collect();
-    let all_lost_votes = !members.is_empty() && members.iter().all(|node| node.has_lost_vote);
-    if !all_lost_votes {
-        return None;
+/// Returns the nodes that have lost their votes, if that keeps the voters from electing a leader.
+pub(super) fn lost_votes(obstacles: &Obstacles) -> Vec<String> {
+    if obstacles.nodes.iter().any(|node| node.is_missing_voter) {
+        names_where(obstacles, |node| node.has_lost_vote)
+    } else {
+        Vec::new()
     }
-    Some(match members[..] {
-        [NodeObstacles { name, .. }] => {
-            format!("run `kill {name}; restart {name}`, so that the only member votes again")
-        }
-        _ => "exit and reopen the directory, because all members have lost their votes and must \
-              start together"
-            .to_owned(),
-    })
+}
+
+/// Returns the commands that resume the paused voters, if the others lack a majority.
+pub(super) fn resume_voters(obstacles: &Obstacles) -> Vec<String> {
+    end_faults(obstacles, &names_where(obstacles, |node| node.is_missing_voter && node.is_paused))
+}
+
+pub(super) fn given_up(obstacles: &Obstacles) -> Vec<String> {
+    names_where(obstacles, |node| node.is_given_up)
 }
 
 /// Says how to get a leader if no voter is down.
@@ -116,7 +115,28 @@ pub(super) fn raise_timeout(obstacles: &Obstacles) -> String {
 /// Returns true if a forced removal of the named nodes is possible, and is not under way already.
 pub(super) fn can_remove(obstacles: &Obstacles, names: &[String]) -> bool {
     let has_survivor = obstacles.nodes.iter().any(|node| !node.is_down);
-    has_survivor && named(obstacles, names).iter().all(|node| node.is_down && !node.is_given_up)
+    has_survivor
+        && leaves_member(obstacles, names)
+        && named(obstacles, names).iter().all(|node| node.is_down && !node.is_given_up)
+}
+
+/// Returns true if a member would remain after a forced removal of the named nodes.
+pub(super) fn leaves_member(obstacles: &Obstacles, names: &[String]) -> bool {
+    names_where(obstacles, may_stay).iter().any(|member| !names.contains(member))
+}
+
+/// Returns a member that may be restarted: `preferred`, unless it is given up.
+pub(super) fn restartable_member(obstacles: &Obstacles, preferred: &str) -> Vec<String> {
+    let members = names_where(obstacles, may_stay).into_iter();
+    members.min_by_key(|name| name != preferred).into_iter().collect()
+}
+
+pub(super) fn is_member(obstacles: &Obstacles, name: &str) -> bool {
+    obstacles.nodes.iter().any(|node| node.is_member && node.name == name)
+}
+
+fn may_stay(node: &NodeObstacles) -> bool {
+    node.is_member && !node.is_given_up
 }
 
 pub(super) fn has_real_disk_failure(obstacles: &Obstacles, names: &[String]) -> bool {

@@ -244,6 +244,9 @@ fn admin_result(result: &AdminResult, base: TimeBase) -> Value {
         AdminResult::Added(report) => ring_change(report, base),
         AdminResult::Removed(report) => removal(report, base),
         AdminResult::Repaired(report) => repair(report, base),
+        AdminResult::Reappointed { voters, repair: report, notes } => {
+            merge([repair(report, base), json!({ "appointed": voters, "notes": notes })])
+        }
         AdminResult::Restarted(report) => derived(report),
         AdminResult::Cleared(keys) => json!({ "cleared": keys }),
         AdminResult::ServerChanged(report) => findings::json(&super::store::changed(report)),

@@ -237,6 +237,10 @@ fn administered(out: &mut TextWriter, result: &AdminResult) {
         AdminResult::Added(report) => ring_change::completed(out, "added", report),
         AdminResult::Removed(report) => ring_change::completed(out, "removed", report),
         AdminResult::Repaired(report) => ring_change::repaired(out, report),
+        AdminResult::Reappointed { voters, repair, .. } => {
+            out.lead(&format!("The cluster has a leader again, elected by {}.", list(voters)));
+            ring_change::repaired(out, repair)
+        }
         AdminResult::Cleared(count) => out.line(&format!("Deleted {}.", counted(*count, "key"))),
         AdminResult::Restarted(report) => each_node::restarted(out, report),
     }

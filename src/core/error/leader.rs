@@ -25,7 +25,7 @@ impl NoLeaderReason {
 pub struct LostMajority {
     /// The members that are down, voters first.
     pub down: Vec<String>,
-    /// The voters that are up, but lost their vote along with part of their WAL.
+    /// The members that are up, but lost their vote along with part of their WAL.
     pub without_vote: Vec<String>,
     /// True if a forced removal has appointed new voters, in which case the old ones must not be
     /// restarted.

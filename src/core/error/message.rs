@@ -1,5 +1,6 @@
 //! The text of each [`Error`].
 
+use super::outcome::APPOINTMENT_CAVEAT;
 use super::{Absence, Error, describe_absences};
 use crate::types::prose::{is_or_are, list};
 use crate::types::{Version, escape};
@@ -109,6 +110,9 @@ pub(super) fn describe(error: &Error) -> String {
         Error::NoVoterStays { staying } => {
             format!("none of the remaining nodes ({}) could vote for a leader", list(staying))
         }
+        Error::NoMemberStays { label } => {
+            format!("{label} is down, and a forced removal needs a member that remains")
+        }
         Error::ChangeForgotten { gone } if gone.is_empty() => {
             "no log has the last ring change any more".to_owned()
         }
@@ -130,6 +134,9 @@ pub(super) fn describe(error: &Error) -> String {
             "{}; the removal may have begun, so do not start its nodes again",
             describe(cause)
         ),
+        Error::VotersAppointed(cause) => {
+            format!("{}; new voters were appointed, so {APPOINTMENT_CAVEAT}", describe(cause))
+        }
         Error::LeaderSteppedDown => {
             "the leader has stepped down, and the next one will resume the change or roll it back"
                 .to_owned()

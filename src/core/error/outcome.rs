@@ -238,7 +238,7 @@ pub fn rejected(rejection: Rejection, name_of: &impl Fn(NodeId) -> String) -> Er
             leavers.sort();
             Error::ReceiverDown { label: name_of(node), leavers }
         }
-        Rejection::AllDown(node) => Error::NodeDown { label: name_of(node) },
+        Rejection::AllDown(node) => Error::NoMemberStays { label: name_of(node) },
         Rejection::LastCopy { node, keys } => Error::LastCopy { label: name_of(node), keys },
     }
 }
@@ -305,6 +305,23 @@ pub fn aborted(
         Error::ChangeAborted { label: name }
     }
 }
+
+/// Says what has become of the `leaver` of a removal that a forced removal has had to end first.
+/// `members` are those of the ring after both.
+pub fn leaver_note(leaver: &Member, members: &[Member]) -> String {
+    let name = &leaver.name;
+    if !members.contains(leaver) {
+        format!("{name}, which was leaving, has handed over its keys and left")
+    } else if members.len() == 1 {
+        format!("{name}, which was leaving, stays a member because no other node remains")
+    } else {
+        format!("{name}, which was leaving, stays a member because its removal was rolled back")
+    }
+}
+
+/// The price of an appointment among nodes whose logs are corrupt.
+pub const APPOINTMENT_CAVEAT: &str =
+    "a write, a join, a removal or a `clear --data` is undone if only the lost records had it";
 
 /// Fails if a completed clear was not confirmed by every node.
 pub fn check_confirmed(

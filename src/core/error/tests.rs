@@ -76,6 +76,8 @@ fn messages_match_snapshot() {
         Error::NoLeader(NoLeaderReason::new("node1 cannot vote")),
         Error::NoLeader(NoLeaderReason::new("node1 cannot vote")).after_giving_up(),
         Error::NoVoterStays { staying: vec![label()] },
+        Error::NoMemberStays { label: label() },
+        Error::VotersAppointed(Box::new(Error::ChangeUnfinished { percent: 40 })),
         Error::LastCopy { label: label(), keys: 1 },
         Error::LastCopy { label: label(), keys: 2 },
         Error::ChangeAborted { label: label() },

@@ -5,16 +5,19 @@
 //! its gossip state, the simulated operator (and `plan`) to the true state, and the embedded store
 //! to members that are always up.
 //!
-//! # Forced removal
+//! # Forced commands
 //! `removenode --force` removes dead nodes, but those very nodes may block the change. The command
 //! then only clears the obstacle, and the caller has to repeat it:
 //!
 //! - The dead nodes are needed for a majority of the *voters*, the members that elect the leader.
 //!   One survivor [appoints](crate::protocol::election#an-appointment) new voters.
-//! - An earlier change waits for the dead nodes, and can no longer abort because reads already use
-//!   its next ring. The leader *gives up* on them, so that the earlier change can finish.
-//! - The dead nodes are the whole next ring of such a change. An appointment takes the survivor
-//!   back to the old ring.
+//! - An earlier join or removal is in progress, and may wait for the dead nodes or rely on their
+//!   copies. The leader *gives up* on them, so that the earlier change can end.
+//! - The dead nodes are the whole next ring of a change that can no longer abort. An appointment
+//!   takes the survivor back to the old ring.
+//!
+//! `repair --force` makes the same appointment with nobody removed, if all members run but most
+//! voters have lost their votes. It has to be repeated too.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +28,7 @@ use super::{Now, Replica, list_page};
 use crate::protocol::agent::{Agent, ChangeId};
 use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::Change;
-use crate::ring::topology::{Topology, founding_voters};
+use crate::ring::topology::{Topology, TopologyRecord, founding_voters};
 use crate::ring::{Member, Zone, unclamped_vnodes};
 use crate::types::sync::Arc;
 use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_new_name};
@@ -67,12 +70,20 @@ pub enum AdminCommand {
     },
     /// Runs anti-entropy repair on all ranges.
     Repair,
+    /// Like [`AdminCommand::Repair`], but first appoints new voters if all members run and cannot
+    /// elect a leader.
+    ForceRepair,
     /// Deletes all keys.
     #[serde(rename = "clear")]
     ClearData,
 }
 
 impl AdminCommand {
+    /// Returns the command `repair`, with or without `--force`.
+    pub fn repair(force: bool) -> AdminCommand {
+        if force { AdminCommand::ForceRepair } else { AdminCommand::Repair }
+    }
+
     /// Drops the nodes that are no longer in `topology` from a forced removal, because an earlier
     /// change may have removed them in the meantime. Returns true if none remain.
     pub fn drop_removed(&mut self, topology: &Topology) -> bool {
@@ -82,8 +93,8 @@ impl AdminCommand {
     }
 }
 
-/// What a node did about a command that it accepted. A forced removal may first have to unblock the
-/// cluster. The caller then repeats the command until the removal has started.
+/// What a node did about a command that it accepted. A forced command may first have to unblock the
+/// cluster. The caller then repeats the command until its change has started.
 #[derive(Debug)]
 pub enum Admitted {
     /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with
@@ -155,12 +166,14 @@ pub struct MemberHealth {
     /// Set if the member has lost synced WAL records, and until it is restored
     /// [may not vote](crate::protocol::election#a-lost-vote).
     pub has_lost_vote: bool,
+    /// Set if the member may have lost data, and is not restored yet.
+    pub is_recovering: bool,
 }
 
 impl MemberHealth {
     /// A member that answers and can vote.
     pub(crate) const UP: MemberHealth =
-        MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
+        MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false, is_recovering: false };
 }
 
 /// Returns the member that a node called `name` becomes if it joins `topology` with `weight`. It
@@ -216,7 +229,8 @@ pub(crate) fn admission(topology: &Topology, name: &str, vnodes: u16) -> Result<
 /// any number that are down. `count_keys` is called only if the leaver is the last member.
 ///
 /// # Errors
-/// Rejects any other removal, and any that would lose the last voter or the last copy of the data.
+/// Rejects any other removal, and any unforced one that would lose the last voter or the last copy
+/// of the data.
 pub fn removal(
     topology: &Topology,
     leavers: &BTreeSet<NodeId>,
@@ -226,9 +240,6 @@ pub fn removal(
 ) -> Result<Change, Rejection> {
     let survivors: Vec<NodeId> =
         topology.record().survivors(leavers).iter().map(|member| member.id).collect();
-    if !survivors.is_empty() && survivors.iter().all(|node| health(*node).has_lost_vote) {
-        return Err(Rejection::NoVoterStays(survivors));
-    }
     if let Some(suspect) = leavers.iter().find(|node| health(**node).is_suspect) {
         return Err(Rejection::Suspect(*suspect));
     }
@@ -237,6 +248,9 @@ pub fn removal(
     if let Some(&node) = leavers.iter().find(|node| health(**node).is_up) {
         if leavers.len() > 1 {
             return Err(Rejection::Up(node));
+        }
+        if !survivors.is_empty() && survivors.iter().all(|node| health(*node).has_lost_vote) {
+            return Err(Rejection::NoVoterStays(survivors));
         }
         // The last member has no other node to hand its keys to.
         if survivors.is_empty() {
@@ -267,39 +281,73 @@ pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> B
     if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
 }
 
-/// Chooses new voters for a cluster that has permanently lost the nodes in `gone`: the
-/// [founding voters](founding_voters) of the survivors that can still vote.
+/// Returns the topology that a survivor appoints in a cluster that has permanently lost the nodes
+/// in `gone`, of which there may be none. Its first voter makes the appointment.
 ///
 /// An appointment bypasses the old voters, which is safe only if the missing ones never return.
 /// Every member that is down must therefore be in `gone`.
 ///
 /// # Errors
-/// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
+/// [`Rejection::SurvivorDown`].
 pub fn appointment(
     topology: &Topology,
     gone: &BTreeSet<NodeId>,
     health: &dyn Fn(NodeId) -> MemberHealth,
-) -> Result<Vec<NodeId>, Rejection> {
-    let record = topology.record();
+) -> Result<TopologyRecord, Rejection> {
+    let mut record = topology.record().clone();
     let mut survivors = record.survivors(gone);
-    let down: Vec<NodeId> =
-        survivors.iter().map(|member| member.id).filter(|node| !health(*node).is_up).collect();
+
+    // A join that can abort is left to the next leader if the joiner may have last copies, because
+    // only a leader can have them handed back. The joiner is then needed like a survivor.
+    let may_lack_writes = survivors.iter().any(|member| health(member.id).is_recovering);
+    let joiner = record.joiner().filter(|joiner| record.can_abort() && !gone.contains(joiner));
+    let needed_joiner = joiner.filter(|joiner| may_lack_writes || health(*joiner).is_up);
+
+    let needed = survivors.iter().map(|member| member.id).chain(needed_joiner);
+    let down: Vec<NodeId> = needed.filter(|node| !health(*node).is_up).collect();
     if let Some(&node) = down.first() {
         let leavers = gone.iter().copied().chain(down).collect();
         return Err(Rejection::SurvivorDown { node, leavers });
     }
 
-    // If the running change is bound to finish, only members of its next ring become voters.
-    let must_finish_change = !record.can_abort() && !record.loses_next_ring(gone);
-    if must_finish_change {
-        survivors.retain(|member| record.next_members().contains(member));
+    if !record.can_abort() && !record.loses_next_ring(gone) {
+        // The change is bound to finish, so members of its next ring become voters. If only its
+        // leaver has a vote, that node leads until it has restored one of them.
+        let stays = |member: &Member| record.next_members().contains(member);
+        let has_vote = |member: &&Member| !health(member.id).has_lost_vote;
+        let with_vote: Vec<&Member> = survivors.iter().filter(has_vote).collect();
+        if with_vote.is_empty() || with_vote.into_iter().any(stays) {
+            survivors.retain(stays);
+        }
+    } else if needed_joiner.is_none() {
+        record.change = None;
+        record.dead.clear();
     }
-    let candidates: Vec<Member> =
-        survivors.iter().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
-    if candidates.is_empty() && !survivors.is_empty() {
-        return Err(Rejection::NoVoterStays(survivors.iter().map(|member| member.id).collect()));
+    record.voters = appointed_voters(&record.voters, survivors, health);
+    Ok(record)
+}
+
+/// Chooses the voters among the `survivors` that replace the `former` ones. The module docs of the
+/// [election](crate::protocol::election#an-appointment) say why no second leader can arise.
+fn appointed_voters(
+    former: &[NodeId],
+    survivors: Vec<Member>,
+    health: &dyn Fn(NodeId) -> MemberHealth,
+) -> Vec<NodeId> {
+    let (without_vote, with_vote): (Vec<Member>, Vec<Member>) =
+        survivors.into_iter().partition(|member| health(member.id).has_lost_vote);
+    if with_vote.is_empty() {
+        return without_vote.iter().take(1).map(|member| member.id).collect();
     }
-    Ok(founding_voters(&candidates))
+
+    let may_regain_vote = without_vote.iter().any(|member| former.contains(&member.id));
+    let ids = with_vote.iter().map(|member| member.id);
+    let intact_voters: Vec<NodeId> = ids.filter(|node| former.contains(node)).collect();
+    if may_regain_vote && !intact_voters.is_empty() {
+        intact_voters
+    } else {
+        founding_voters(&with_vote)
+    }
 }
 
 /// What a node does about a command that it accepts.
@@ -307,9 +355,9 @@ pub fn appointment(
 pub(super) enum Decision {
     /// Lead this change.
     Start(Change),
-    /// Propose these voters in place of a lost majority.
-    Appoint(Vec<NodeId>),
-    /// Let the running change, which can no longer abort, finish without these dead nodes.
+    /// Propose this topology, whose voters replace a lost majority.
+    Appoint(TopologyRecord),
+    /// Let the running join or removal end without these dead nodes.
     GiveUpOn(BTreeSet<NodeId>),
 }
 
@@ -343,21 +391,28 @@ impl ClusterView<'_> {
                 let leavers = self.members_named(names)?;
                 self.removal(now, &local.replica, &leavers, *force)?
             }
-            AdminCommand::Repair => Change::Repair,
+            // After an appointment, a repair would skip the nodes that are not restored yet.
+            AdminCommand::ForceRepair if self.agent.next_task(now.monotonic).is_some() => {
+                return Err(Rejection::ChangeInProgress { percent: self.percent_done() });
+            }
+            AdminCommand::Repair | AdminCommand::ForceRepair => Change::Repair,
             AdminCommand::ClearData => Change::Clear(local.clear_version(now)),
             AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
         };
 
-        // A running change that can no longer abort must finish before the removal can start.
+        // A running join or removal must end before the removal can start.
         if let Change::ForceRemove(dead) = &change
-            && !committed.record().can_abort()
+            && committed.stage().is_some()
         {
-            if committed.record().loses_next_ring(dead) {
+            // The operator may have named other nodes in an earlier command.
+            let mut gone = dead.clone();
+            gone.extend(self.agent.change().into_iter().flat_map(|(_, change)| change.given_up()));
+            if committed.record().loses_next_ring(&gone) {
                 // That change removes this node, and all nodes that were to stay are dead. Only an
                 // appointment can take this node back to the old ring.
-                return self.appointment(now, &local.replica, dead).map(Decision::Appoint);
+                return self.appointment(now, &local.replica, &gone).map(Decision::Appoint);
             }
-            return Ok(Decision::GiveUpOn(dead.clone()));
+            return Ok(Decision::GiveUpOn(gone));
         }
 
         // Only one change runs at a time. This node may be leading one, still be committing a
@@ -371,7 +426,7 @@ impl ClusterView<'_> {
         Ok(Decision::Start(change))
     }
 
-    /// A follower rejects every command, except a forced removal that has to restore a majority
+    /// A follower rejects every command, except a forced one that has to restore a majority
     /// first.
     fn decide_as_follower(
         &self,
@@ -389,8 +444,18 @@ impl ClusterView<'_> {
         match command {
             AdminCommand::RemoveNodes { names, force: true } => {
                 let leavers = self.members_named(names)?;
+                // A node that is up leaves in an ordinary removal, which needs a leader.
+                let change = self.removal(now, replica, &leavers, true)?;
+                if !matches!(change, Change::ForceRemove(_)) {
+                    return Err(Rejection::Electing);
+                }
                 self.appointment(now, replica, &leavers).map(Decision::Appoint)
             }
+            AdminCommand::ForceRepair => match self.appointment(now, replica, &BTreeSet::new()) {
+                // The error for a missing leader says which nodes to start.
+                Err(Rejection::SurvivorDown { .. }) => Err(Rejection::NotLeader(None)),
+                result => result.map(Decision::Appoint),
+            },
             // An election is under way, or this node has just started and has not heard from the
             // leader yet.
             _ if has_majority => Err(Rejection::Electing),
@@ -398,39 +463,37 @@ impl ClusterView<'_> {
         }
     }
 
-    /// Returns the voters that this node should propose, so that the survivors can elect a leader
-    /// to remove `leavers`.
+    /// Returns the topology that this node should appoint, so that the nodes other than `gone` can
+    /// elect a leader.
     ///
     /// # Errors
-    /// - Those of [`removal`] and [`appointment`].
+    /// - Those of [`appointment`].
     /// - [`Rejection::Electing`] if no appointment is needed, or it is too early for one.
     /// - [`Rejection::NotLeader`] if another survivor must make the appointment.
-    pub(super) fn appointment(
+    fn appointment(
         &self,
         now: &Now,
         replica: &Replica,
-        leavers: &BTreeSet<NodeId>,
-    ) -> Result<Vec<NodeId>, Rejection> {
+        gone: &BTreeSet<NodeId>,
+    ) -> Result<TopologyRecord, Rejection> {
         let committed = self.agent.election().committed();
 
-        // Only a forced removal needs an appointment, and only if the voters have lost their
-        // majority, or the leavers are the whole next ring of a change that cannot abort.
-        let change = self.removal(now, replica, leavers, true)?;
-        let is_forced = matches!(change, Change::ForceRemove(_));
-        let is_blocked =
-            !self.missing_voters().is_empty() || committed.record().loses_next_ring(leavers);
-        if !is_forced || !is_blocked {
+        // An appointment is needed only if the voters have lost their majority, or the nodes that
+        // are gone are the whole next ring of a change that cannot abort.
+        let loses_next_ring = !gone.is_empty() && committed.record().loses_next_ring(gone);
+        if self.missing_voters().is_empty() && !loses_next_ring {
             return Err(Rejection::Electing);
         }
 
         let health = |node| self.health_of(now, node);
-        let voters = appointment(committed, leavers, &health)?;
+        let record = appointment(committed, gone, &health)?;
 
-        // Wait while a survivor is suspected, because it may be dead too. Also wait while one is at
-        // another epoch, because it may know a newer topology.
-        for member in committed.record().survivors(leavers) {
-            if health(member.id).is_suspect
-                || self.agent.membership().self_report(member.id).epoch != committed.epoch()
+        // Wait while a node that stays is suspected, because it may be dead too. Also wait while
+        // one is at another epoch, because it may know a newer topology.
+        let members = committed.record().survivors(gone).into_iter().map(|member| member.id);
+        for node in members.chain(record.joiner().filter(|joiner| !gone.contains(joiner))) {
+            if health(node).is_suspect
+                || self.agent.membership().self_report(node).epoch != committed.epoch()
             {
                 return Err(Rejection::Electing);
             }
@@ -438,10 +501,10 @@ impl ClusterView<'_> {
 
         // Only the first of the new voters may appoint, whichever survivor got the command.
         // Otherwise two survivors could commit different topologies.
-        if voters.first() != Some(&replica.id()) {
-            return Err(Rejection::NotLeader(voters.first().copied()));
+        if record.voters.first() != Some(&replica.id()) {
+            return Err(Rejection::NotLeader(record.voters.first().copied()));
         }
-        Ok(voters)
+        Ok(record)
     }
 
     /// Like [`removal`], with the health of the members as this node knows it from gossip.
@@ -514,6 +577,7 @@ impl ClusterView<'_> {
                 .states(now.monotonic)
                 .any(|(id, _, state)| id == node && state == MemberState::Suspect),
             has_lost_vote: self.agent.has_lost_vote(node),
+            is_recovering: self.agent.is_recovering(node),
         }
     }
 

@@ -558,11 +558,7 @@ fn removal_needs_voter_or_empty_last_node() {
     let remove = |members: u32, leaver: u32, keys: u64| {
         let mut record = Topology::empty(3, 16).record().clone();
         record.members = (1..=members).map(member).collect();
-        let facts = |node| MemberHealth {
-            is_up: true,
-            is_suspect: false,
-            has_lost_vote: node == NodeId(2),
-        };
+        let facts = |node| MemberHealth { has_lost_vote: node == NodeId(2), ..MemberHealth::UP };
         removal(&Topology::new(record), &[NodeId(leaver)].into(), false, &facts, || keys).err()
     };
     assert_eq!(remove(2, 1, 0), Some(Rejection::NoVoterStays(vec![NodeId(2)])));

@@ -38,12 +38,13 @@ pub use leader::{ChangeId, LeaderTask, awaited_by};
 
 use super::election::{
     Election, ElectionEvent, ElectionMessage, ElectionOptions, ElectionOutbox, HardState,
+    TopologyOrder,
 };
 use super::membership::{
     DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox,
 };
 use super::ring_change::{ChangeOutcome, TransferStats};
-use crate::ring::topology::Topology;
+use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::{Duration, Limits, NodeId, Time};
 
 /// A message between agents. Each may be lost, late, repeated or reordered.
@@ -409,12 +410,13 @@ impl Agent {
     pub(crate) fn appoint(
         &mut self,
         now: Time,
-        voters: Vec<NodeId>,
+        record: TopologyRecord,
+        lost_up_to: TopologyOrder,
         rng: RandomBits,
         out: &mut AgentOutbox,
     ) {
         self.with_election(now, out, |election, effects| {
-            election.appoint(now, voters, rng, effects)
+            election.appoint(now, record, lost_up_to, rng, effects)
         });
     }
 

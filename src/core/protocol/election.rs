@@ -55,7 +55,7 @@
 //! leader until an operator appoints new voters, or confirms that no vote is in flight.
 //!
 //! # An appointment
-//! If most voters are permanently lost, the operator makes one survivor
+//! If most voters are dead or have lost their votes, the operator makes one survivor
 //! [appoint](Election::appoint) new ones. An appointment is a proposal that the former voters need
 //! not accept. It is persisted before any other node hears of it, and takes effect once a majority
 //! of the new voters has committed it.
@@ -63,8 +63,24 @@
 //! The former voters may have reached terms and epochs that no survivor knows, and their messages
 //! may still be in flight. They may also have given out node ids, which gossip remembers as
 //! removed. So an appointment skips [many](APPOINTMENT_GAP) of all three, like MongoDB's forced
-//! reconfiguration. Nothing prevents the former voters from electing their own leader, so they must
-//! never run again.
+//! reconfiguration.
+//!
+//! Nothing prevents dead voters from electing their own leader, so they must never run again. The
+//! former voters that do run cannot elect a second leader, provided that the survivors are
+//! connected, and so know each other's present state:
+//!
+//! 1. A voter that has lost its vote neither votes nor accepts until a leader has restored it.
+//! 2. Each restore needs a commit of its own. The survivor appoints only while all survivors report
+//!    the same epoch, and too few of them can vote for another commit. So at most the restore of
+//!    that epoch can still end, and give one vote back. One vote is a majority only of a sole
+//!    voter, whom no other node can restore.
+//! 3. The voters that have kept their votes become the new voters, and the first of them appoints.
+//!    It refuses the former terms from then on, which leaves the former voters without a majority
+//!    even with that one vote. If no voter has kept its vote, that one is all they can get, and the
+//!    new voters are other survivors.
+//! 4. If no survivor has kept a vote, the appointer takes its own back, in a term above any that
+//!    it can have voted in. It is the only new voter, so the others stay without a vote until it
+//!    has restored them.
 //!
 //! # Caveats
 //! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted.
@@ -363,40 +379,40 @@ impl Election {
         Ok(())
     }
 
-    /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`,
-    /// this node among them. The node then campaigns as usual. Repeating the call changes nothing.
+    /// Makes [an appointment](self#an-appointment) of the topology `record`, whose voters include
+    /// this node. The node then campaigns as usual. Repeating the call changes nothing.
     ///
-    /// A ring change in progress is aborted if no read uses its next ring yet. It is also aborted
-    /// if that ring has none of the `voters`, which means that none of its nodes has survived.
-    /// Otherwise the change continues.
+    /// If the node has lost its vote, it gets it back. `lost_up_to` bounds the terms and the epochs
+    /// that it may have forgotten.
     pub(crate) fn appoint(
         &mut self,
         now: Time,
-        voters: Vec<NodeId>,
+        mut record: TopologyRecord,
+        lost_up_to: TopologyOrder,
         rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
         let is_repeated =
-            self.appointment().is_some_and(|topology| topology.record().voters == voters);
-        if self.has_lost_vote || is_repeated {
+            self.appointment().is_some_and(|topology| topology.record().voters == record.voters);
+        if is_repeated && !self.has_lost_vote {
             return;
+        }
+
+        let mut term = self.term();
+        let mut epoch = self.newest().epoch.max(self.committed.epoch());
+        if self.has_lost_vote {
+            term = term.max(lost_up_to.term);
+            epoch = epoch.max(lost_up_to.epoch);
+            self.has_lost_vote = false;
         }
 
         // This node may fail too, and the operator then has another survivor make an appointment.
         // Scaling the gap by the node id keeps the terms of the two appointments apart.
         let gap = APPOINTMENT_GAP * u64::from(self.me.0);
-        let term = self.term() + gap;
-        let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
-        let mut record = TopologyRecord { epoch, voters, ..self.committed.record().clone() };
+        term += gap;
+        record.epoch = Epoch(epoch.0 + gap);
         // Ids skip the plain gap. Scaled by an id, they would overflow after a few appointments.
         record.next_node = NodeId(record.next_node.0.saturating_add(APPOINTMENT_GAP as u32));
-
-        let next_ring_has_voter =
-            record.next_members().iter().any(|member| record.voters.contains(&member.id));
-        if record.can_abort() || !next_ring_has_voter {
-            record.change = None;
-            record.dead.clear();
-        }
         let topology = Arc::new(Topology::new(record));
 
         self.step_down(out);

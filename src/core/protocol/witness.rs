@@ -70,6 +70,11 @@ impl Witness {
         self.0.get(&node).map(|(_, mark)| *mark)
     }
 
+    /// Returns the highest epoch of any mark.
+    pub(crate) fn newest_epoch(&self) -> Epoch {
+        self.0.values().map(|(_, mark)| mark.epoch).max().unwrap_or_default()
+    }
+
     /// Keeps only the nodes for which `keep` returns true.
     pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
         self.0.retain(|node, _| keep(*node));

@@ -106,7 +106,8 @@ impl Administration for EngineCluster {
                 Ok(AdminResult::ServerStarted { answers: self.restart(&name)?, node: name })
             }
             AdminCommand::RemoveNodes { names, force } => self.remove_own_nodes(names, force),
-            AdminCommand::Repair => self.own_cluster("repair")?.repair(),
+            AdminCommand::Repair => self.own_cluster("repair")?.repair(false),
+            AdminCommand::ForceRepair => self.own_cluster("repair")?.repair(true),
             AdminCommand::ClearData => {
                 let cleared = match self.client.own_nodes() {
                     Some(client) => client.clear(),

@@ -96,9 +96,10 @@ impl EngineCluster {
         let names = vec![name.to_owned()];
         let client = self.own_cluster("removenode")?;
         client.refresh_now();
-        // A failed join or an interrupted removal leaves a process outside the ring.
+        // A failed join or an interrupted removal leaves a process outside the ring. The node of a
+        // join that is still in progress may have last copies, so only the leader can remove it.
         let is_member = client.nodes().iter().any(|member| member == name);
-        if !is_member {
+        if !is_member && !client.is_ring_changing()? {
             self.discard(&names)?;
             let client = self.own_cluster("removenode")?;
             let report = client.change_report(names, None, Vec::new(), clock.elapsed());

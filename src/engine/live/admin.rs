@@ -5,7 +5,7 @@
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::types::{Duration, ErrorCode};
-use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport};
+use kvsim_sim::api::{AdminResult, Diagnostic, Error, NodeState, RepairReport};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::keys::percent_encoded;
@@ -44,7 +44,7 @@ impl LiveClient {
             names.iter().map(|name| percent_encoded(name.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
         let response = self.post_to_any(&path, names.first().map(String::as_str))?;
-        let RemovalReply { pairs, notes, .. } = response.into_success()?.parse()?;
+        let RemovalReply { pairs, copied_without, notes, .. } = response.into_success()?.parse()?;
         let took = self.http.now().since(started);
 
         let mut report = self.change_report(names, baseline, pairs, took);
@@ -90,13 +90,15 @@ impl LiveClient {
         }
     }
 
-    /// Runs anti-entropy: the replicas of every range are compared and made equal.
-    pub(crate) fn repair(&mut self) -> Result<AdminResult, Error> {
+    /// Runs anti-entropy: the replicas of every range are compared and made equal. With `force`,
+    /// nodes that cannot elect a leader appoint new voters first.
+    pub(crate) fn repair(&mut self, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        let response = self.post_to_any("/repair", None)?;
+        let path = if force { "/repair?force=true" } else { "/repair" };
+        let response = self.post_to_any(path, None)?;
         // A partial repair returns a report along with its error. Prefer the report, which names
         // the skipped nodes.
-        let RepairReply { pairs, left_out, digests, tombstones, dropped, .. } =
+        let RepairReply { pairs, left_out, digests, tombstones, dropped, appointed, notes, .. } =
             match response.parse() {
                 Err(_) if !response.is_success() => return Err(response.error()),
                 report => report?,
@@ -104,7 +106,11 @@ impl LiveClient {
 
         let compared = RepairStats { groups: 0, digests, tombstones, dropped };
         let took = self.http.now().duration_since(started);
-        Ok(AdminResult::Repaired(RepairReport { pairs, left_out, compared, took }))
+        let repair = RepairReport { pairs, left_out, compared, took };
+        if appointed.is_empty() {
+            return Ok(AdminResult::Repaired(repair));
+        }
+        Ok(AdminResult::Reappointed { voters: appointed, repair, notes })
     }
 
     /// Deletes every key.
@@ -114,7 +120,7 @@ impl LiveClient {
         Ok(AdminResult::Cleared(keys))
     }
 
-    fn is_ring_changing(&mut self) -> Result<bool, Error> {
+    pub(crate) fn is_ring_changing(&mut self) -> Result<bool, Error> {
         let pages = self.all_pages::<StatusPage>("/status")?;
         Ok(pages.into_iter().filter_map(|(_, page)| page).any(|page| page.ring_change.is_some()))
     }
@@ -125,11 +131,15 @@ impl LiveClient {
         Ok(pages.into_iter().filter(|(_, page)| page.is_some()).map(|(node, _)| node).collect())
     }
 
-    /// Posts a command to a reachable node, avoiding `leaving` if possible.
+    /// Posts a command to a reachable node. It avoids `leaving` and a node that is leaving already,
+    /// because those may exit before they can answer.
     fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<NodeResponse, Error> {
-        let nodes = self.reachable()?;
-        let staying = nodes.iter().find(|node| Some(&*node.name) != leaving);
-        let node = staying.or(nodes.first()).ok_or(Error::NoNodes)?;
+        let pages = self.all_pages::<StatusPage>("/status")?;
+        let reachable = pages.iter().filter_map(|(node, page)| Some((node, page.as_ref()?)));
+        let is_leaving = |(node, page): &(&NodeAddr, &StatusPage)| {
+            Some(&*node.name) == leaving || page.state == NodeState::Leaving
+        };
+        let (node, _) = reachable.min_by_key(is_leaving).ok_or(Error::NoNodes)?;
 
         match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
             Ok(response) => Ok(response),

@@ -174,10 +174,15 @@ impl Inspection for LiveClient {
         let pages = self.all_pages::<StatusPage>("/status")?;
         let mut views = Vec::new();
         let mut down = Vec::new();
+        let mut lost_votes = Vec::new();
         for (node, status) in pages {
-            match status {
-                Some(status) => views.push(leader_view(&node, &status)),
-                None => down.push(node.name),
+            let Some(status) = status else {
+                down.push(node.name);
+                continue;
+            };
+            views.push(leader_view(&node, &status));
+            if status.lost_vote {
+                lost_votes.push(node.name);
             }
         }
 
@@ -197,7 +202,7 @@ impl Inspection for LiveClient {
             }
         }
 
-        let lost = LostMajority { down, ..LostMajority::default() };
+        let lost = LostMajority { down, without_vote: lost_votes.clone(), has_appointment: false };
         let absence = match leader {
             Some(_) => None,
             None => Some(NoLeaderReason { why: "no reachable node knows of one".to_owned(), lost }),
@@ -211,7 +216,7 @@ impl Inspection for LiveClient {
             term,
             epoch,
             voters,
-            lost_votes: vec![],
+            lost_votes,
             known_to,
             others,
             absence,

@@ -49,6 +49,9 @@ pub(crate) struct StatusPage {
     pub ring_change: Option<Stage>,
     #[serde(deserialize_with = "Option::deserialize")]
     pub leader: Option<String>,
+    /// True if the node has lost its vote along with part of its WAL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lost_vote: bool,
     pub term: u64,
     pub keys: u64,
     #[serde(flatten, deserialize_with = "store_counters")]
@@ -73,6 +76,9 @@ pub(crate) struct JoinStatus {
     /// The transfers; null until the join is complete.
     #[serde(deserialize_with = "Option::deserialize")]
     pub pairs: Option<Vec<PairReport>>,
+    /// The replicas that the join would have copied from, had they answered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copied_without: Vec<String>,
 }
 
 impl StatusPage {
@@ -403,6 +409,9 @@ pub(crate) struct RemovalReply {
     /// The names, separated by commas.
     pub removed: String,
     pub pairs: Vec<PairReport>,
+    /// The replicas that the removal would have copied from, had they answered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copied_without: Vec<String>,
     /// The warnings of a forced removal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -420,6 +429,12 @@ pub(crate) struct RepairReply {
     pub tombstones: u64,
     /// The number of values that a replica dropped, because they were deleted while it was away.
     pub dropped: u64,
+    /// The voters that a forced repair has appointed first, if any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub appointed: Vec<String>,
+    /// What that appointment may have undone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// The error that `POST /repair` adds if nodes were left out.
     #[serde(flatten, skip_deserializing)]
     pub error: Option<ErrorReply>,

@@ -268,8 +268,8 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
 /// Runs a repair and responds with its report. The status is 503 if nodes were skipped, because
 /// scripts check only the status.
 async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
-    Parameters::parse(&uri, &[])?;
-    let mut report = match app.service.change(AdminCommand::Repair, client.0).await? {
+    let command = AdminCommand::repair(Parameters::parse(&uri, &["force"])?.force);
+    let mut report = match app.service.change(command, client.0).await? {
         RpcResponse::Repaired(report) if !report.left_out.is_empty() => report,
         response => return Ok(json(&response)),
     };

@@ -48,6 +48,7 @@ impl EmptyNode {
             replicas: self.topology.record().replicas,
             ring_change: None,
             leader: None,
+            lost_vote: false,
             term: 0,
             keys: 0,
             store: StoreCounters::default(),

@@ -165,7 +165,7 @@ impl NodeLoop {
     }
 
     /// Returns the newest committed topology that the node knows.
-    fn topology(&self) -> Arc<Topology> {
+    pub fn topology(&self) -> Arc<Topology> {
         self.node.replica().topology()
     }
 

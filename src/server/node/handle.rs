@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use kvsim_core::error::outcome::leaver_note;
 use kvsim_core::node::NodeOutage;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::protocol::wire::{Frames, PeerAddr};
@@ -102,6 +103,34 @@ impl NodeHandle {
             // Two nodes that each consider the other the leader would otherwise loop.
             RpcReply::Redirect(_) => Err(no_leader("the leader changed during the request")),
         }
+    }
+
+    /// Removes the dead nodes `names`. If another node is leaving, its removal ends first, and the
+    /// answer says how.
+    async fn remove_by_force(
+        &self,
+        names: Vec<String>,
+        client: ClientConnection,
+    ) -> Result<RpcResponse, Error> {
+        self.running()?;
+        let before = self.inspect(NodeLoop::topology).await?;
+        let leaver = before.record().leaver();
+        let leaver = leaver.filter(|leaver| !names.iter().any(|name| **name == *leaver.name));
+
+        let request = RpcRequest::Change(AdminCommand::RemoveNodes { names, force: true });
+        let mut result = self.call(Rpc::new(request.clone()), client.clone()).await;
+        let Some(leaver) = leaver else { return result };
+
+        // A leaver that was the leader cannot go on to the forced removal, so ask its successor.
+        if result.is_err() && self.inspect(NodeLoop::topology).await?.has_removed(leaver.id) {
+            result = self.call(Rpc::new(request), client).await;
+        }
+        if let Ok(RpcResponse::Removed(reply)) = &mut result
+            && let Ok(after) = self.inspect(NodeLoop::topology).await
+        {
+            reply.notes.insert(0, leaver_note(leaver, &after.record().members));
+        }
+        result
     }
 
     /// Forwards an RPC to the leader of `cluster`, and awaits its response.
@@ -249,7 +278,12 @@ impl Service for NodeHandle {
         change: AdminCommand,
         client: ClientConnection,
     ) -> Result<RpcResponse, Error> {
-        self.call(Rpc::new(RpcRequest::Change(change)), client).await
+        match change {
+            AdminCommand::RemoveNodes { names, force: true } => {
+                self.remove_by_force(names, client).await
+            }
+            change => self.call(Rpc::new(RpcRequest::Change(change)), client).await,
+        }
     }
 
     async fn decide(&self, decision: Decision, client: ClientConnection) -> Result<(), Error> {

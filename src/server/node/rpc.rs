@@ -61,7 +61,7 @@ impl Rpc {
             RpcRequest::Change(AdminCommand::RemoveNodes { .. }) => {
                 RpcResponse::Removed(rpc.send(address, leader)?)
             }
-            RpcRequest::Change(AdminCommand::Repair) => {
+            RpcRequest::Change(AdminCommand::Repair | AdminCommand::ForceRepair) => {
                 RpcResponse::Repaired(rpc.send(address, leader)?)
             }
             RpcRequest::Change(AdminCommand::ClearData) => {

@@ -68,6 +68,10 @@ pub struct MoveTracker {
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
+    /// True once the change has given up on nodes, so that their ranges may go to heirs.
+    pub(crate) has_given_up: bool,
+    /// The copies that went to heirs, which keep them in place of replicas that are given up.
+    inherited: BTreeSet<(Key, NodeId)>,
     /// Copies that had expired when they arrived, and so do not count as moved.
     expired: BTreeSet<(Key, NodeId)>,
     /// The tombstones that have arrived. One donor may have replaced an expired value with a
@@ -175,6 +179,8 @@ impl MoveTracker {
             primaries,
             between_others: BTreeSet::new(),
             caught_up: BTreeSet::new(),
+            has_given_up: false,
+            inherited: BTreeSet::new(),
             expired: BTreeSet::new(),
             tombstones: BTreeSet::new(),
         }
@@ -208,6 +214,8 @@ impl MoveTracker {
             let new = self.after.ring.owners(token);
             if old.contains(to) && new.contains(to) {
                 self.caught_up.insert((key.clone(), to));
+            } else if self.has_given_up && !old.contains(to) && !new.contains(to) {
+                self.inherited.insert((key.clone(), to));
             } else if self.is_necessary(to, old, new) {
                 let last = self.before.ring.arc_end(token).min(self.after.ring.arc_end(token));
                 necessary_range = Some(TokenRange { first: token, last });
@@ -285,17 +293,21 @@ impl MoveTracker {
             let values = counted(expired as usize, "expired value was", "expired values were");
             report.notes.push(format!("{values} sent too, but not counted as moved"));
         }
+        if !self.inherited.is_empty() {
+            let copies = counted(self.inherited.len(), "copy was", "copies were");
+            report.notes.push(format!("{copies} sent again, because the new replicas had died"));
+        }
         if !self.caught_up.is_empty() {
             let copies =
                 counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
             report.notes.push(format!("{copies} that had missed a write"));
-        } else if report.transferred > report.copied {
+        } else if report.transferred > report.copied + self.inherited.len() as u64 {
             let note =
                 "some transfers do not count as moved, such as missed writes or deleted keys";
             report.notes.push(note.to_owned());
         }
         if report.transferred < report.copied {
-            let note = "some copies arrived outside these transfers, for example from clients";
+            let note = "some copies arrived otherwise, from clients or in an earlier change";
             report.notes.push(note.to_owned());
         }
         report

@@ -226,6 +226,15 @@ pub enum AdminResult {
     },
     /// A repair has finished.
     Repaired(RepairReport),
+    /// A forced repair has appointed new voters, and has then finished.
+    Reappointed {
+        /// The appointed voters. The leader adds others once it has restored them.
+        voters: Vec<String>,
+        /// The repair after the restores.
+        repair: RepairReport,
+        /// What the appointment may have undone, and how the restores have ended.
+        notes: Vec<String>,
+    },
     /// This many keys were deleted.
     Cleared(u64),
 }

@@ -70,6 +70,13 @@ impl Cluster {
         }
     }
 
+    /// Like [`Cluster::repair`], but first appoints new voters if all members run and cannot elect
+    /// a leader.
+    #[doc(hidden)]
+    pub fn force_repair(&mut self) -> Result<AdminResult, Error> {
+        self.run_admin(AdminCommand::ForceRepair)
+    }
+
     /// Deletes all keys on all nodes with one topology entry. Returns the number of keys that were
     /// visible.
     #[doc(hidden)]

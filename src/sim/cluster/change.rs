@@ -156,6 +156,13 @@ impl ChangeLog {
         }
     }
 
+    /// Notes that the running change has given up on nodes.
+    pub(super) fn on_given_up(&mut self) {
+        if let Some(ObservedChange { tracker: Some(tracker), .. }) = &mut self.running {
+            tracker.has_given_up = true;
+        }
+    }
+
     pub(super) fn take_running(&mut self, id: ChangeId) -> Option<ObservedChange> {
         self.running.take_if(|running| running.id == id)
     }

@@ -52,7 +52,7 @@ impl World {
     /// Returns true if `node` keeps its copy of `key`, whose write it has just confirmed.
     ///
     /// A node may confirm a write as the key's future replica during a ring change. If that change
-    /// has aborted meanwhile, the node is no replica of the key, and drops its copy.
+    /// has aborted meanwhile, the node is no replica of the key, and gives its copy up.
     pub(crate) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
         self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
     }
@@ -129,7 +129,8 @@ impl World {
         if !is_in(&record.members) {
             // The node has either not joined the ring yet, or is *retiring*: it has left the ring,
             // and only finishes the operations that it coordinates.
-            return if host.is_retiring { NodeState::Leaving } else { NodeState::Joining };
+            let has_left = host.is_retiring || self.topology.has_removed(id);
+            return if has_left { NodeState::Leaving } else { NodeState::Joining };
         }
         match &record.change {
             Some((_, next_members)) if !is_in(next_members) => NodeState::Leaving,

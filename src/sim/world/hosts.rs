@@ -422,6 +422,7 @@ impl Hosts {
             is_up: !self.is_down(id),
             is_suspect: false,
             has_lost_vote: self.has_lost_vote(id),
+            is_recovering: self.is_recovering(id),
         }
     }
 

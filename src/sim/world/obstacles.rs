@@ -11,6 +11,7 @@ use crate::api::{NodeObstacles, Obstacles};
 impl World {
     pub(crate) fn obstacles(&self, has_clients: bool) -> Obstacles {
         let missing_voters = self.missing_voters();
+        let members = self.topology.record().survivors(&BTreeSet::new());
         let given_up = self.hosts.given_up();
         let partitioned_nodes: BTreeSet<NodeId> =
             self.network.cuts().iter().flat_map(|(from, to)| [*from, *to]).collect();
@@ -18,7 +19,7 @@ impl World {
         let nodes = self.hosts.ids().map(|&id| {
             let name = self.hosts.name(id);
             NodeObstacles {
-                is_member: self.ring_members().iter().any(|member| member.id == id),
+                is_member: members.iter().any(|member| member.id == id),
                 is_down: self.hosts.is_down(id),
                 is_given_up: given_up.contains(&name),
                 is_paused: self.faults.is_paused(id),

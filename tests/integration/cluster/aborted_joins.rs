@@ -93,12 +93,36 @@ fn joiner_hands_back_the_only_copy() {
     assert_eq!(cluster.check().violations, []);
 }
 
-#[test]
-fn copy_that_leaves_with_dead_joiner_counts_as_lost() {
-    let mut cluster = with_one_replica();
-    let key = lose_old_owner_during_join(&mut cluster);
+/// Returns the key whose only copy is on node4, which has died. The abort of its join waits.
+fn kill_joiner_with_last_copy(cluster: &mut Cluster) -> String {
+    let key = lose_old_owner_during_join(cluster);
     cluster.kill("node4").unwrap();
+    cluster.advance(Duration::from_secs(20));
+    assert_eq!(
+        hint_of(cluster, "addnode node5"),
+        "run `restart node4` (or, if it is lost for good, `removenode node4 --force`)"
+    );
     assert_eq!(cluster.world_view().anomalies().lost_writes, 0);
+    key
+}
+
+#[test]
+fn abort_waits_for_dead_joiner_with_last_copy() {
+    let mut cluster = with_one_replica();
+    let key = kill_joiner_with_last_copy(&mut cluster);
+    cluster.restart("node4").unwrap();
+    await_abort_and_restore(&mut cluster);
+
+    let read = cluster.get(key, &at(Level::Quorum)).unwrap();
+    assert_eq!(read.value.as_deref(), Some(&b"value"[..]));
+    assert_eq!(cluster.check().violations, []);
+}
+
+#[test]
+fn copy_that_leaves_with_named_joiner_counts_as_lost() {
+    let mut cluster = with_one_replica();
+    let key = kill_joiner_with_last_copy(&mut cluster);
+    cluster.force_remove_node("node4").unwrap();
     await_abort_and_restore(&mut cluster);
 
     assert_eq!(cluster.get(key, &at(Level::Quorum)).unwrap().value, None);
@@ -106,10 +130,24 @@ fn copy_that_leaves_with_dead_joiner_counts_as_lost() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// The put of a lost write reaches the joiner only just after its join has aborted.
 #[test]
-fn late_put_to_an_aborted_joiner_brings_no_write_back() {
-    let is_lost = |seed| {
+fn joiner_hands_back_to_heir_of_named_owner() {
+    let mut cluster = with_one_replica();
+    let key = kill_joiner_with_last_copy(&mut cluster);
+    let owner = cluster.locate(&key).unwrap().replicas.remove(0);
+    cluster.kill(&owner).unwrap();
+    drop(cluster.restart("node4"));
+    cluster.force_remove_node(&owner).unwrap();
+
+    let read = cluster.get(key, &at(Level::Quorum)).unwrap();
+    assert_eq!(read.value.as_deref(), Some(&b"value"[..]));
+    assert_eq!(cluster.check().violations, []);
+}
+
+/// The put reaches the paused joiner only after its old owner has lost it.
+#[test]
+fn late_put_to_a_joiner_is_handed_back() {
+    for seed in 1..5 {
         let config = ClusterConfig { sync: SyncPolicy::Never, ..recovering(seed) };
         let mut cluster = running(1, config);
         cluster.start_add_node("node2", 1.0).unwrap();
@@ -121,13 +159,11 @@ fn late_put_to_an_aborted_joiner_brings_no_write_back() {
         cluster.power_loss("node1").unwrap();
         drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
 
-        play_until(&mut cluster, |world| world.topology.stage().is_none());
+        cluster.advance(Duration::from_secs(10));
         cluster.resume("node2").unwrap();
         cluster.advance(Duration::from_secs(5));
 
-        let is_gone = cluster.get("key", &at(Level::All)).unwrap().value.is_none();
-        assert_eq!(cluster.world_view().anomalies().lost_writes, u64::from(is_gone));
-        is_gone
-    };
-    assert!((1..20).any(is_lost));
+        assert!(cluster.get("key", &at(Level::All)).unwrap().value.is_some(), "seed {seed}");
+        assert_eq!(cluster.world_view().anomalies().lost_writes, 0);
+    }
 }

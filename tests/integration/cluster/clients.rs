@@ -79,7 +79,10 @@ fn changes_under_load_count_copies_from_clients() {
         let join = cluster.add_node("node4", 1.0).unwrap();
         let held = cluster.inspect().keys(Some("node4")).unwrap().len() as u64;
         assert_eq!((join.copied, join.copies), (held, 3 * cluster.inspect().count()));
-        assert!(join.notes.iter().any(|note| note.contains("outside these transfers")), "{join:?}");
+        assert!(
+            join.notes.iter().any(|note| note.contains("copies arrived otherwise")),
+            "{join:?}"
+        );
 
         // Each client may have a write on its way to a new replica.
         let removal = cluster.remove_node("node2").unwrap();

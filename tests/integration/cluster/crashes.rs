@@ -434,7 +434,7 @@ fn only_voter_stays_without_successor() {
 /// Two of three voters lose their logs. No leader can be elected, and the error tells the operator
 /// what to do.
 #[test]
-fn majority_vote_loss_requires_forced_removal() {
+fn forced_removal_ends_majority_vote_loss() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
@@ -451,7 +451,7 @@ fn majority_vote_loss_requires_forced_removal() {
 
     let text = error.to_string();
     assert!(text.contains("node1 and node2 cannot vote"), "{text}");
-    assert!(text.contains("removenode node1 --force"), "{text}");
+    assert!(text.contains("`repair --force`"), "{text}");
 
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
@@ -522,7 +522,7 @@ fn last_node_regains_vote_after_restart() {
     cluster.advance(Duration::from_secs(20));
     let error = run_line(&mut cluster, "addnode node3").unwrap_err();
     assert_eq!(error.code.unwrap(), "KV-E204");
-    assert!(error.to_string().contains("`kill node2; restart node2`"), "{error}");
+    assert!(error.to_string().contains("`repair --force`"), "{error}");
 
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();

@@ -395,12 +395,13 @@ fn error_names_other_dead_nodes() {
     fill(&mut cluster, 60);
     let both = killed(&mut cluster, &[1, 2]);
     let error = run_line(&mut cluster, "removenode node1 --force").unwrap_err();
-    let way_out = "run `restart node2`, or remove it too with `removenode node1 node2 --force`";
+    let way_out = "run `restart node2`, or, if every node that is down is lost for good, \
+                   `removenode node1 node2 --force`";
     assert!(error.to_string().ends_with(way_out), "{error}");
     assert_eq!(error.code.unwrap(), "KV-E136");
     assert_eq!(
         hint_of(&mut cluster, "removenode node2 --force"),
-        "run `restart node1`, or remove it too with `removenode node1 node2 --force`"
+        way_out.replace("restart node2", "restart node1")
     );
     assert_eq!(cluster.inspect().nodes().len(), 5);
     cluster.force_remove_nodes(&both).unwrap();

@@ -343,10 +343,10 @@ fn node_with_lost_vote_is_not_appointed() {
     let topology = Net::new(3, 1).node(1).replica().topology();
     let health = |node| MemberHealth {
         is_up: node != NodeId(3),
-        is_suspect: false,
         has_lost_vote: node == NodeId(1),
+        ..MemberHealth::UP
     };
-    assert_eq!(appointment(&topology, &[NodeId(3)].into(), &health).unwrap(), [NodeId(2)]);
+    assert_eq!(appointment(&topology, &[NodeId(3)].into(), &health).unwrap().voters, [NodeId(2)]);
 }
 
 #[test]

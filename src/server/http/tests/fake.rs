@@ -225,6 +225,7 @@ impl Service for Fake {
         match name.as_str() {
             "busy" => Err(Error::ChangeInProgress { percent: 3, awaited: Vec::new() }),
             "node1" => Ok(RpcResponse::Removed(RemovalReply {
+                copied_without: Vec::new(),
                 removed: name,
                 pairs: Vec::new(),
                 notes: Vec::new(),

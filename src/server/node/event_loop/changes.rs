@@ -15,7 +15,7 @@
 //! A forced removal (`removenode --force`) may first have to *unblock* the cluster. If the voters
 //! have lost their majority, it appoints new voters. If an earlier change waits for the dead nodes,
 //! it makes that change *give up* on them. The RPC is then queued too, and retried until the
-//! removal itself begins.
+//! removal itself begins. A forced repair (`repair --force`) appoints voters in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +70,8 @@ pub struct QueuedRpc {
     deadline: Time,
     /// True once the RPC has been queued. The node has then seen its command before.
     has_waited: bool,
+    /// The voters that this node has appointed for a forced repair.
+    appointed: Vec<NodeId>,
 }
 
 impl QueuedRpc {
@@ -78,11 +80,13 @@ impl QueuedRpc {
         _ = self.reply.send(result);
     }
 
-    /// Responds with an error. A forced removal that has waited may have unblocked the cluster
+    /// Responds with an error. A forced command that has waited may have unblocked the cluster
     /// meanwhile, so its error must not say that nothing was changed.
     fn fail(self, error: Error) {
         let may_have_unblocked = self.has_waited && self.is_forced_removal();
-        self.respond(Err(if may_have_unblocked { error.after_giving_up() } else { error }));
+        let error = if may_have_unblocked { error.after_giving_up() } else { error };
+        let error = after_appointment(error, &self.appointed);
+        self.respond(Err(error));
     }
 
     fn is_forced_removal(&self) -> bool {
@@ -94,6 +98,7 @@ impl QueuedRpc {
 struct RunningRpc {
     command: AdminCommand,
     change: Change,
+    appointed: Vec<NodeId>,
     reply: RpcResponder,
 }
 
@@ -101,7 +106,8 @@ impl NodeLoop {
     /// Handles a new RPC. Its response goes to `reply`, now or later.
     pub fn on_rpc(&mut self, request: RpcRequest, client: ClientConnection, reply: RpcResponder) {
         let deadline = self.now().monotonic + QUEUE_TIMEOUT;
-        self.try_rpc(QueuedRpc { request, client, reply, deadline, has_waited: false });
+        let appointed = Vec::new();
+        self.try_rpc(QueuedRpc { request, client, reply, deadline, has_waited: false, appointed });
     }
 
     pub fn retry_rpcs(&mut self) {
@@ -169,16 +175,16 @@ impl NodeLoop {
 
     /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or
     /// answered.
-    fn administer(&mut self, mut command: AdminCommand, rpc: QueuedRpc) {
+    fn administer(&mut self, mut command: AdminCommand, mut rpc: QueuedRpc) {
         // While a forced removal was queued, another change may have removed some of its nodes.
         // Drop those from `command`. If none are left, report success for the original request.
         if rpc.has_waited && command.drop_removed(self.node.agent().election().committed()) {
             let RpcRequest::Change(original) = &rpc.request else { return };
-            let response = self.report(original, &TransferStats::default());
+            let response = self.report(original, &TransferStats::default(), &rpc.appointed);
             return rpc.respond(Ok(RpcReply::Done(response)));
         }
 
-        // Without a leader, a forced removal may appoint voters, and must then wait for their
+        // Without a leader, a forced command may appoint voters, and must then wait for their
         // election. So an RPC that may not wait fails here, before it has changed anything.
         let now = self.now();
         let may_wait = self.may_wait(&rpc, now.monotonic);
@@ -189,6 +195,13 @@ impl NodeLoop {
         let result = self.node.administer(&now, &command);
         let has_unblocked =
             matches!(result, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
+        if let (AdminCommand::ForceRepair, Ok(Admitted::VotersAppointed)) = (&command, &result)
+            && let Some(appointment) = self.node.agent().election().appointment()
+        {
+            rpc.appointed.clone_from(&appointment.record().voters);
+            rpc.deadline = now.monotonic + RESTORE_TIMEOUT;
+        }
+
         match result.and_then(Admitted::started) {
             Ok((id, change)) => {
                 if let Change::Add(member) = &change
@@ -198,15 +211,21 @@ impl NodeLoop {
                     // first.
                     let joiner = PeerAddr { node: member.id, name, address, since: now.wall };
                     self.merge_addresses(&[joiner]);
-                    let status = JoinStatus { number: member.id, pairs: None };
+                    let status =
+                        JoinStatus { number: member.id, pairs: None, copied_without: Vec::new() };
                     self.changes.last_join = Some((id, status));
                 }
-                self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
+                let QueuedRpc { appointed, reply, .. } = rpc;
+                self.changes.running.insert(id, RunningRpc { command, change, appointed, reply });
             }
             // A later try may succeed. `started` also gives one of these rejections for a forced
             // removal that has just unblocked the cluster.
             Err(Rejection::Electing | Rejection::ChangeInProgress { .. }) if may_wait => {
                 self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
+            }
+            // The leader's answer would not tell of the appointment.
+            Err(Rejection::NotLeader(Some(_))) if !rpc.appointed.is_empty() => {
+                rpc.fail(no_leader("the leader changed during the request"));
             }
             Err(Rejection::NotLeader(leader)) => {
                 match leader.and_then(|leader| self.addresses.get(leader)) {
@@ -215,7 +234,7 @@ impl NodeLoop {
                 }
             }
             // The forced removal has just unblocked the cluster, but may not wait for a retry.
-            Err(rejection) if has_unblocked => {
+            Err(rejection) if has_unblocked && rpc.is_forced_removal() => {
                 rpc.respond(Err(self.rejected(rejection).after_giving_up()));
             }
             Err(rejection) => rpc.fail(self.rejected(rejection)),
@@ -249,11 +268,21 @@ impl NodeLoop {
         // The majority is lost. List the members that are down, the voters first.
         let none_removed = BTreeSet::new();
         let members = self.topology().record().survivors(&none_removed);
-        let mut down: Vec<NodeId> =
-            members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)).collect();
+        let (up, mut down): (Vec<NodeId>, Vec<NodeId>) =
+            members.iter().map(|member| member.id).partition(|node| self.is_alive(*node));
         down.sort_by_key(|node| !missing.contains(node));
 
-        let without_vote = missing.iter().copied().filter(|node| self.is_alive(*node));
+        // Lost votes come back with an appointment, which needs a joiner too.
+        let now = self.now();
+        let mut without_vote = up;
+        without_vote.retain(|node| self.node.view().health_of(&now, *node).has_lost_vote);
+        if let Some(joiner) = self.topology().record().joiner()
+            && !without_vote.is_empty()
+            && !self.is_alive(joiner)
+            && !down.contains(&joiner)
+        {
+            down.push(joiner);
+        }
         let lost = LostMajority {
             down: self.node_names(down),
             without_vote: self.node_names(without_vote),
@@ -294,6 +323,7 @@ impl NodeLoop {
 
         for (id, rpc) in std::mem::take(&mut self.changes.running) {
             if let Some(answer) = self.answer(&event, id, &rpc) {
+                let answer = answer.map_err(|error| after_appointment(error, &rpc.appointed));
                 _ = rpc.reply.send(answer.map(RpcReply::Done));
             } else {
                 self.changes.running.insert(id, rpc);
@@ -308,8 +338,9 @@ impl NodeLoop {
             AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(stats) }
                 if *change == id =>
             {
-                self.changes.last_join =
-                    Some((id, JoinStatus { number, pairs: Some(self.pairs(stats)) }));
+                let pairs = Some(self.pairs(stats));
+                let copied_without = self.node_names(stats.copied_without.iter().copied());
+                self.changes.last_join = Some((id, JoinStatus { number, pairs, copied_without }));
             }
             AgentEvent::ChangeEnded { change, .. } | AgentEvent::ChangeAbandoned { change, .. }
                 if *change == id =>
@@ -381,7 +412,7 @@ impl NodeLoop {
             (ChangeOutcome::Complete(_), Change::Add(member)) => Ok(self.join_response(member.id)),
             (ChangeOutcome::Complete(stats), change) => {
                 outcome::check_confirmed(change, stats, &|node| self.name(node))?;
-                Ok(self.report(&rpc.command, stats))
+                Ok(self.report(&rpc.command, stats, &rpc.appointed))
             }
             (ChangeOutcome::Aborted { silent }, change) => Err(self.aborted(change, *silent)),
         }
@@ -432,34 +463,50 @@ impl NodeLoop {
     }
 
     /// Returns the result of an operator's command.
-    fn report(&self, command: &AdminCommand, stats: &TransferStats) -> RpcResponse {
+    fn report(
+        &self,
+        command: &AdminCommand,
+        stats: &TransferStats,
+        appointed: &[NodeId],
+    ) -> RpcResponse {
         let pairs = self.pairs(stats);
-        let left_out = self.node_names(stats.left_out.iter().copied());
-        let RepairStats { digests, tombstones, dropped, .. } = stats.compared;
-
+        let mut notes = Vec::new();
         match command {
             AdminCommand::RemoveNodes { names, force } => {
-                let notes = if *force {
-                    FORCED_REMOVAL_NOTES.map(str::to_owned).into()
-                } else {
-                    Vec::new()
-                };
-                RpcResponse::Removed(RemovalReply { removed: names.join(","), pairs, notes })
+                if *force {
+                    notes.extend(FORCED_REMOVAL_NOTES.map(str::to_owned));
+                }
+                let copied_without = self.node_names(stats.copied_without.iter().copied());
+                let removed = names.join(",");
+                RpcResponse::Removed(RemovalReply { removed, pairs, copied_without, notes })
             }
-            AdminCommand::Repair => RpcResponse::Repaired(RepairReply {
-                pairs,
-                left_out,
-                digests,
-                tombstones,
-                dropped,
-                error: None,
-            }),
+            AdminCommand::Repair | AdminCommand::ForceRepair => {
+                if !appointed.is_empty() {
+                    notes.push(outcome::APPOINTMENT_CAVEAT.to_owned());
+                }
+                let RepairStats { digests, tombstones, dropped, .. } = stats.compared;
+                RpcResponse::Repaired(RepairReply {
+                    pairs,
+                    left_out: self.node_names(stats.left_out.iter().copied()),
+                    digests,
+                    tombstones,
+                    dropped,
+                    appointed: self.node_names(appointed.iter().copied()),
+                    notes,
+                    error: None,
+                })
+            }
             AdminCommand::ClearData => RpcResponse::Cleared(ClearReply { cleared: true }),
             AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => {
                 unreachable!("no RPC carries {command:?}")
             }
         }
     }
+}
+
+/// Adds to the error of a forced repair that it has `appointed` voters, if there are any.
+fn after_appointment(error: Error, appointed: &[NodeId]) -> Error {
+    if appointed.is_empty() { error } else { Error::VotersAppointed(Box::new(error)) }
 }
 
 /// Returns the error for an RPC that has not reached a leader.
@@ -475,4 +522,7 @@ const FORCED_REMOVAL_NOTES: [&str; 2] = [
 ];
 /// How long an RPC may wait in the queue.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a forced repair may wait after its appointment, for the election and the restores. A
+/// node that has forwarded it waits longer.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_QUEUED: usize = 16;

@@ -26,7 +26,7 @@ pub struct Obstacles {
 pub struct NodeObstacles {
     /// The name of the node.
     pub name: String,
-    /// True if it is a member of the ring.
+    /// True if it is a member of the ring, or joins it in a change that can no longer abort.
     pub is_member: bool,
     /// True if it has no process.
     pub is_down: bool,

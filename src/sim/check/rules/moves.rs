@@ -72,8 +72,10 @@ fn wrong_stage(
                 return Some(violation(last, Invariant::Move5, "a second ring change", expected));
             }
             let is_next_stage = STAGES.windows(2).any(|pair| pair == [*from, *to]);
-            // If the survivor has missed Retiring, its appointment is still at ReadBoth.
-            let goes_back = is_appointment && *from == Stage::Retiring && *to == Stage::ReadBoth;
+            // The survivor may have missed stages. From Retiring on, the old ring misses writes, so
+            // its appointment must then be one in which reads ask the new owners.
+            let goes_back =
+                is_appointment && to < from && (*from < Stage::Retiring || *to == Stage::ReadBoth);
             if from == to || is_next_stage || goes_back {
                 return None;
             }

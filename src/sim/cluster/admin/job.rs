@@ -2,11 +2,12 @@
 //! waits for the resulting ring change to end.
 //!
 //! ```text
-//! Stuck --dead nodes are given up--> Queued --sent to an idle leader--> Running --> Ended
+//! Stuck --a remedy has worked--> [Restoring] --> Queued --to an idle leader--> Running --> Ended
 //! ```
 //!
-//! Most jobs begin as `Queued`. Only a forced removal can be `Stuck`: the cluster must first
-//! [give up](super::voters) the dead nodes, which may then never start again. A command that is
+//! Most jobs begin as `Queued`. Only a forced command can be `Stuck`: the cluster must first
+//! [give up](super::voters) the dead nodes, which may then never start again, or appoint new
+//! voters. A forced repair then waits until the leader has restored the nodes. A command that is
 //! done at once begins as `Ended`. A restart sends nothing to the leader, and stays `Restarted`.
 //!
 //! [`AdminJob::start`] creates a job. The caller then alternates between [`AdminJob::poll`] and
@@ -21,6 +22,7 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, channel};
 use std::task::{Poll, ready};
 
+use kvsim_core::error::outcome::{APPOINTMENT_CAVEAT, leaver_note};
 use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::Member;
 use kvsim_core::types::prose::list;
@@ -30,7 +32,7 @@ use super::settle::poll_settled;
 use super::validate::{
     check_none_given_up, check_ready, check_restart, joiner, nodes_named, removal,
 };
-use super::voters::{follow_only_node, is_stuck_without, poll_unstuck};
+use super::voters::{follow_only_node, is_stuck_without, needs_new_voters, poll_unstuck};
 use super::wait::{WaitTimer, poll_change, poll_gossip, poll_idle_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeReport};
 use crate::cluster::Cluster;
@@ -49,15 +51,23 @@ pub struct AdminJob {
     started: Time,
     /// The member through which a new node joins, if the command names one.
     contact: Option<NodeId>,
+    /// The member that was leaving when a forced removal of others found the cluster stuck.
+    leaver: Option<Member>,
+    /// The voters that this job has had appointed, if any.
+    appointed: Vec<NodeId>,
+    /// The outcomes of the restores that a forced repair has waited for.
+    restore_notes: Vec<String>,
 }
 
 /// What a job waits for.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is only one for each admin command")]
 enum AdminState {
-    /// The removal of these dead nodes cannot begin. The survivors must first appoint new voters,
-    /// or finish the running change without these nodes.
+    /// The command cannot begin. The survivors must first appoint new voters, or finish the running
+    /// change without these dead nodes. A forced repair names none.
     Stuck(BTreeSet<NodeId>),
+    /// A forced repair waits until the new leader has restored the nodes that it would skip.
+    Restoring,
     /// Waiting for an idle leader.
     Queued,
     /// The leader has the command. The result of its change arrives on this channel.
@@ -81,6 +91,7 @@ impl AdminJob {
 
         let started = cluster.world.now;
         let mut contact = None;
+        let mut leaver = None;
 
         // `joiner` and `removal` reject an invalid command now. `submit` calls them again later.
         let state = match &command {
@@ -100,6 +111,8 @@ impl AdminJob {
             AdminCommand::RemoveNodes { names, force } => {
                 let nodes = nodes_named(&cluster.world, names)?;
                 if *force && is_stuck_without(cluster, &nodes)? {
+                    let leaving = cluster.world.topology.record().leaver();
+                    leaver = leaving.filter(|member| !nodes.contains(&member.id)).cloned();
                     AdminState::Stuck(nodes)
                 } else {
                     removal(&cluster.world, &cluster.changes, names, *force)?;
@@ -118,7 +131,12 @@ impl AdminJob {
                 // starts that as a task of its own.
                 AdminState::Restarted(id, report)
             }
-            AdminCommand::Repair => {
+            AdminCommand::ForceRepair if needs_new_voters(cluster)? => {
+                // Discard the outcomes of earlier tasks, which are not about this repair.
+                cluster.changes.take_tasks();
+                AdminState::Stuck(BTreeSet::new())
+            }
+            AdminCommand::Repair | AdminCommand::ForceRepair => {
                 check_ready(&cluster.world, &cluster.changes)?;
                 if cluster.world.hosts.is_empty() {
                     return Err(Error::NoNodes);
@@ -135,7 +153,16 @@ impl AdminJob {
                 }
             }
         };
-        Ok(AdminJob { command, state, timer: WaitTimer::new(started), started, contact })
+        Ok(AdminJob {
+            command,
+            state,
+            timer: WaitTimer::new(started),
+            started,
+            contact,
+            leaver,
+            appointed: Vec::new(),
+            restore_notes: Vec::new(),
+        })
     }
 
     /// Runs a command until the leader has begun its change, which continues in the background.
@@ -154,18 +181,53 @@ impl AdminJob {
 
     /// Does what the job can do now, and returns its result if it is done.
     pub fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
-        if let Err(error) = ready!(self.poll_running(cluster)) {
-            // If nodes were given up, the error must not claim that nothing was changed.
-            let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
-            if is_forced && !cluster.world.hosts.given_up().is_empty() {
-                return Poll::Ready(Err(error.after_giving_up()));
-            }
-            return Poll::Ready(Err(error));
+        let result = ready!(self.poll_result(cluster));
+        // The answer says why the leaver stays, so the error of its own removal would only mislead.
+        let stays = |leaver: &Member| cluster.world.ring_members().contains(leaver);
+        if result.is_ok() && self.leaver.as_ref().is_some_and(stays) {
+            cluster.changes.take_unclaimed();
         }
+        Poll::Ready(self.with_remedies(&cluster.world, result))
+    }
 
+    /// Adds what a forced command has done before its own change. After that, an error must not
+    /// claim that nothing was changed.
+    fn with_remedies(
+        &self,
+        world: &World,
+        result: Result<AdminResult, Error>,
+    ) -> Result<AdminResult, Error> {
+        let has_appointed = !self.appointed.is_empty();
+        match (&self.command, result) {
+            (AdminCommand::RemoveNodes { force: true, .. }, Err(error))
+                if !world.hosts.given_up().is_empty() =>
+            {
+                Err(error.after_giving_up())
+            }
+            (AdminCommand::ForceRepair, Err(error)) if has_appointed => {
+                Err(Error::VotersAppointed(Box::new(error)))
+            }
+            (_, Ok(AdminResult::Repaired(repair))) if has_appointed => {
+                let mut notes = vec![APPOINTMENT_CAVEAT.to_owned()];
+                notes.extend_from_slice(&self.restore_notes);
+                let voters = world.hosts.names_of(&self.appointed);
+                Ok(AdminResult::Reappointed { voters, repair, notes })
+            }
+            (_, Ok(AdminResult::Removed(mut report))) if let Some(leaver) = &self.leaver => {
+                report.notes.insert(0, leaver_note(leaver, world.ring_members()));
+                Ok(AdminResult::Removed(report))
+            }
+            (_, result) => result,
+        }
+    }
+
+    fn poll_result(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
+        ready!(self.poll_running(cluster))?;
         self.receive_result();
         match &mut self.state {
-            AdminState::Stuck(_) | AdminState::Queued => unreachable!("`poll_running` is ready"),
+            AdminState::Stuck(_) | AdminState::Restoring | AdminState::Queued => {
+                unreachable!("`poll_running` is ready")
+            }
             AdminState::Running(_) => {
                 let is_over = false;
                 ready!(poll_change(cluster, &mut self.timer, is_over))?;
@@ -189,20 +251,28 @@ impl AdminJob {
         }
     }
 
-    /// Moves the job through `Stuck` and `Queued`. Ready once it is past both.
+    /// Moves the job through the states before `Running`. Ready once it is past them.
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
         loop {
             self.state = match &self.state {
                 AdminState::Stuck(dead_nodes) => {
-                    ready!(poll_unstuck(cluster, dead_nodes, &mut self.timer))?;
+                    let (timer, appointed) = (&mut self.timer, &mut self.appointed);
+                    ready!(poll_unstuck(cluster, dead_nodes, timer, appointed))?;
                     // The change that was stuck may have removed the nodes already.
                     let are_all_removed = self.command.drop_removed(&cluster.world.topology);
                     if are_all_removed {
                         let report = already_removed(&cluster.world, dead_nodes, self.started);
                         AdminState::Ended(Ok(AdminResult::Removed(report)))
+                    } else if matches!(self.command, AdminCommand::ForceRepair) {
+                        AdminState::Restoring
                     } else {
                         AdminState::Queued
                     }
+                }
+                AdminState::Restoring => {
+                    let nodes: Vec<NodeId> = cluster.world.hosts.ids().copied().collect();
+                    self.restore_notes = ready!(poll_settled(cluster, &nodes, &mut self.timer))?;
+                    AdminState::Queued
                 }
                 AdminState::Queued => {
                     let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
@@ -234,6 +304,7 @@ impl AdminJob {
                 // it would mistake a partitioned node for dead.
                 *force = matches!(change, Change::ForceRemove(_));
             }
+            AdminCommand::ForceRepair => command = AdminCommand::Repair,
             AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
         }
 

@@ -172,11 +172,19 @@ fn waiting_note(world: &World, id: NodeId) -> String {
         }
         _ => Vec::new(),
     };
-    let missing_voters = world.hosts.names_of(&world.missing_voters());
+    let (without_vote, absent_voters): (Vec<NodeId>, Vec<NodeId>) = (world.missing_voters())
+        .into_iter()
+        .partition(|voter| !world.hosts.is_down(*voter) && world.hosts.has_lost_vote(*voter));
     let (awaited_names, reason) = if !awaited_replicas.is_empty() {
         (awaited_replicas, UNKNOWN_WRITES)
-    } else if !missing_voters.is_empty() {
-        (missing_voters, "only a leader can restore it, and an election needs a majority")
+    } else if !absent_voters.is_empty() {
+        let reason = "only a leader can restore it, and an election needs a majority";
+        (world.hosts.names_of(&absent_voters), reason)
+    } else if !without_vote.is_empty() {
+        return format!(
+            "{name} {limitation} until `repair --force` appoints new voters, because too few are \
+             left to elect a leader"
+        );
     } else {
         return format!("{name} {limitation} until a leader hears from it and restores it");
     };

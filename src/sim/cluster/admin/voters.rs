@@ -1,13 +1,14 @@
 //! Operator intervention for a stuck cluster: a majority of the voters is permanently lost, a ring
 //! change waits for lost nodes, or the only node has lost its vote.
 //!
-//! The *voters* are the members that elect the leader. `removenode --force` has two remedies:
+//! The *voters* are the members that elect the leader. `removenode --force` has two remedies, and
+//! `repair --force` the first of them:
 //! - Without a majority of voters, one surviving node *appoints* new voters.
-//! - If a change waits for the dead nodes and can no longer abort, the leader *gives up* on them.
+//! - If a change waits for the dead nodes or can no longer abort, the leader *gives up* on them.
 //!
-//! The [job](super::job) of a forced removal asks [`is_stuck_without`] whether it needs a remedy,
-//! then calls [`poll_unstuck`] until the removal can begin. The job of a restart calls
-//! [`follow_only_node`] if the cluster has one node.
+//! The [job](super::job) of such a command asks [`is_stuck_without`] or [`needs_new_voters`]
+//! whether it needs a remedy, then calls [`poll_unstuck`] until its change can begin. The job of a
+//! restart calls [`follow_only_node`] if the cluster has one node.
 //!
 //! No protocol can make these remedies safe by itself. So `guide membership` gives the operator
 //! three rules, which the simulated operator follows here:
@@ -30,6 +31,7 @@ use super::wait::{WaitTimer, may_wait, poll_change};
 use crate::api::{AdminCommand, Error};
 use crate::check::disks::written_promises;
 use crate::cluster::Cluster;
+use crate::cluster::change::progress::no_leader_reason;
 use crate::world::World;
 use crate::world::observation::{Observation, Sink};
 
@@ -44,10 +46,12 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
         return Ok(false);
     }
 
-    // A running change that can no longer abort would wait for these nodes for ever.
+    // A running change that can no longer abort would wait for these nodes for ever, and so may an
+    // abort that needs their copies.
     let is_past_abort = !world.topology.record().can_abort();
+    let is_blocked = world.topology.stage().is_some() && cluster.changes.blocked(world).is_some();
     let must_appoint = needs_appointment(world, nodes);
-    if !is_past_abort && !must_appoint {
+    if !is_past_abort && !is_blocked && !must_appoint {
         return Ok(false);
     }
 
@@ -60,8 +64,21 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
     Ok(true)
 }
 
+/// Returns true if the cluster can elect no leader, so that a forced repair must appoint voters.
+///
+/// # Errors
+/// Fails if that would break the operator's rules.
+pub(super) fn needs_new_voters(cluster: &Cluster) -> Result<bool, Error> {
+    let none_dead = BTreeSet::new();
+    if cluster.world.hosts.is_empty() || !needs_appointment(&cluster.world, &none_dead) {
+        return Ok(false);
+    }
+    choose_appointer(&cluster.world, &none_dead)?;
+    Ok(true)
+}
+
 /// Returns true if only an appointment can give the cluster a leader that is able to remove the
-/// `dead_nodes`.
+/// `dead_nodes`, of which there may be none.
 fn needs_appointment(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
     // No leader can be elected without a majority of the voters.
     if !world.missing_voters().is_empty() {
@@ -79,7 +96,7 @@ fn needs_appointment(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
 
     // The running change can no longer abort, but every member of the ring that it leads to is
     // dead. Only an appointment can take the cluster back to the old ring.
-    if world.topology.record().loses_next_ring(dead_nodes) {
+    if !dead_nodes.is_empty() && world.topology.record().loses_next_ring(dead_nodes) {
         return true;
     }
 
@@ -91,24 +108,23 @@ fn needs_appointment(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
     })
 }
 
-/// Resubmits the forced removal of the `dead_nodes` until a majority of voters is up and the
-/// running change has ended.
+/// Resubmits the forced removal of the `dead_nodes`, or without any the forced repair, until a
+/// majority of voters is up and the running change has ended. Sets the voters that are `appointed`.
 pub(super) fn poll_unstuck(
     cluster: &mut Cluster,
     dead_nodes: &BTreeSet<NodeId>,
     timer: &mut WaitTimer,
+    appointed: &mut Vec<NodeId>,
 ) -> Poll<Result<(), Error>> {
     // Skip the nodes that have left the topology since the job began.
-    let dead_nodes: BTreeSet<NodeId> = dead_nodes
-        .iter()
-        .copied()
-        .filter(|id| cluster.world.topology.name(*id).is_some())
-        .collect();
+    let mut remaining = dead_nodes.clone();
+    remaining.retain(|id| cluster.world.topology.name(*id).is_some());
 
-    if !dead_nodes.is_empty() && needs_appointment(&cluster.world, &dead_nodes) {
-        poll_appointment(cluster, &dead_nodes, timer)
+    let are_all_removed = remaining.is_empty() && !dead_nodes.is_empty();
+    if !are_all_removed && needs_appointment(&cluster.world, &remaining) {
+        poll_appointment(cluster, &remaining, timer, appointed)
     } else {
-        poll_running_change(cluster, &dead_nodes, timer)
+        poll_running_change(cluster, &remaining, timer)
     }
 }
 
@@ -137,16 +153,19 @@ fn poll_appointment(
     cluster: &mut Cluster,
     dead_nodes: &BTreeSet<NodeId>,
     timer: &mut WaitTimer,
+    appointed: &mut Vec<NodeId>,
 ) -> Poll<Result<(), Error>> {
     if timer.try_begin_retry(cluster.world.now) {
         // If the node to remove is up again, its removal is an ordinary one, which needs a leader.
         let force = true;
-        if !matches!(removal_of(&cluster.world, dead_nodes, force)?, Change::ForceRemove(_)) {
+        if !dead_nodes.is_empty()
+            && !matches!(removal_of(&cluster.world, dead_nodes, force)?, Change::ForceRemove(_))
+        {
             return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
         }
         let survivor = choose_appointer(&cluster.world, dead_nodes)?;
-        let has_appointed = ask_to_appoint(cluster, survivor, dead_nodes);
-        if has_appointed {
+        if let Some(voters) = ask_to_appoint(cluster, survivor, dead_nodes) {
+            *appointed = voters;
             // Give the new voters a full timeout to elect a leader.
             *timer = WaitTimer::new(cluster.world.now);
         }
@@ -159,54 +178,76 @@ fn poll_appointment(
     }
 }
 
-/// Asks `survivor` to remove the `dead_nodes`, once it considers them dead. Returns true if it
-/// appointed voters.
-fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet<NodeId>) -> bool {
+/// Asks `survivor` to go on without the `dead_nodes`, once it considers them dead. Returns the
+/// voters if it has appointed any.
+fn ask_to_appoint(
+    cluster: &mut Cluster,
+    survivor: NodeId,
+    dead_nodes: &BTreeSet<NodeId>,
+) -> Option<Vec<NodeId>> {
     let world = &cluster.world;
+    let election = world.hosts.agent(survivor)?.election();
     // If the survivor still leads, wait until it steps down for lack of a majority. As the leader
     // it would begin a change that cannot end. It appoints voters only if the next ring is lost.
-    let is_leader = world.hosts.agent(survivor).is_some_and(|agent| agent.election().is_leader());
-    if is_leader && !world.topology.record().loses_next_ring(dead_nodes) {
-        return false;
+    let loses_next_ring =
+        !dead_nodes.is_empty() && world.topology.record().loses_next_ring(dead_nodes);
+    if election.is_leader() && !loses_next_ring {
+        return None;
     }
     // Wait until gossip has told the survivor of every death, and of the last change.
-    let believes_one_alive =
-        dead_nodes.iter().any(|id| world.hosts.is_believed_alive(survivor, *id));
+    let gone = gone_from(world, election.committed(), dead_nodes);
+    let believes_one_alive = gone.iter().any(|id| world.hosts.is_believed_alive(survivor, *id));
     if believes_one_alive || !knows_last_change(world, survivor) {
-        return false;
+        return None;
     }
 
-    let mut command =
-        AdminCommand::RemoveNodes { names: world.hosts.names_of(dead_nodes), force: true };
-    if let Some(agent) = world.hosts.agent(survivor) {
-        // The survivor may not have heard of a joiner, so name only the nodes that it knows.
-        command.drop_removed(agent.election().committed());
-    }
+    let command = if gone.is_empty() {
+        AdminCommand::ForceRepair
+    } else {
+        AdminCommand::RemoveNodes { names: world.hosts.names_of(&gone), force: true }
+    };
     // The operator's rules were checked above, so a rejection only means that it is too early, or
     // already done.
     let admitted = cluster.with_node(survivor, |node, now| node.administer(now, &command));
     if !matches!(admitted, Some(Ok(Admitted::VotersAppointed))) {
-        return false;
+        return None;
     }
 
-    cluster.world.hosts.give_up(dead_nodes);
+    cluster.world.hosts.give_up(&(dead_nodes | &gone));
     // The simulator ignores a leader whose term is below `ready_term`, taking it for deposed. But
     // the survivors may never have seen that term: a sole node that lost its WAL takes a very high
     // one from its clock. So lower `ready_term`, or the next leader could be ignored.
     cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.hosts.term_of(survivor));
     cluster.world.faults.last_disruption = cluster.world.now;
     cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
-    true
+    let appointment = cluster.world.hosts.agent(survivor)?.election().appointment()?;
+    Some(appointment.record().voters.clone())
 }
 
-/// Asks the leader to remove the `dead_nodes`, if its change can no longer abort and waits for
-/// one of them.
+/// Returns the nodes that the operator names to a survivor with this `topology`. The survivor may
+/// not have heard of a joiner among the `dead_nodes`, or not of the end of an aborted one.
+fn gone_from(
+    world: &World,
+    topology: &Topology,
+    dead_nodes: &BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    let known = dead_nodes.iter().copied().filter(|id| topology.name(*id).is_some());
+    known.chain(aborted_joiner(world, topology)).collect()
+}
+
+/// Returns the node that joins in the outdated `topology`, if that join has aborted since.
+fn aborted_joiner(world: &World, topology: &Topology) -> Option<NodeId> {
+    topology.record().joiner().filter(|joiner| world.topology.name(*joiner).is_none())
+}
+
+/// Asks the leader to remove the `dead_nodes`, if it runs a join or a removal that has not given
+/// them up yet.
 fn ask_to_give_up(cluster: &mut Cluster, dead_nodes: &BTreeSet<NodeId>) {
     let Some(leader) = cluster.world.ready_leader() else { return };
     let Some((_, change)) = cluster.world.hosts.agent(leader).and_then(Agent::change) else {
         return;
     };
-    if change.topology().record().can_abort() || change.waits_for().is_disjoint(dead_nodes) {
+    if change.stage().is_none() || dead_nodes.is_subset(change.given_up()) {
         return;
     }
 
@@ -215,6 +256,7 @@ fn ask_to_give_up(cluster: &mut Cluster, dead_nodes: &BTreeSet<NodeId>) {
     let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
     if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
         cluster.world.hosts.give_up(&nodes);
+        cluster.changes.on_given_up();
     }
     cluster.handle_outputs(leader);
 }
@@ -258,14 +300,20 @@ fn choose_appointer(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<Node
     }
 
     // Restarting a node cannot help if the change was lost with the only logs that had it.
-    if !world.hosts.ids().any(|id| has_newest_topology(world, *id)) {
+    if dead_nodes.is_empty() || !world.hosts.ids().any(|id| has_newest_topology(world, *id)) {
         return Err(Error::ChangeForgotten { gone: Vec::new() });
     }
 
-    // No survivor knows the last change, so the error suggests restarting a dead node. A node that
-    // was given up must not start, so name it only if there is no other.
+    // No survivor knows the last change, so the error suggests restarting a node that does, which
+    // may be one that has left with it. A node that was given up must not start, so name it only if
+    // there is no other.
+    let mut knowing =
+        world.hosts.ids_where(|id, _| world.hosts.is_down(id) && has_newest_topology(world, id));
+    if knowing.is_empty() {
+        knowing.extend(dead_nodes);
+    }
     let given_up = world.hosts.given_up();
-    let mut names = world.hosts.names_of(dead_nodes);
+    let mut names = world.hosts.names_of(&knowing);
     if names.iter().any(|name| !given_up.contains(name)) {
         names.retain(|name| !given_up.contains(name));
     }
@@ -295,8 +343,13 @@ fn choose_voters(
     topology: &Topology,
     dead_nodes: &BTreeSet<NodeId>,
 ) -> Result<Vec<NodeId>, Error> {
-    node::appointment(topology, dead_nodes, &|id| world.hosts.health_of(id))
-        .map_err(|why| world.hosts.rejected(why))
+    let gone = gone_from(world, topology, dead_nodes);
+    match node::appointment(topology, &gone, &|id| world.hosts.health_of(id)) {
+        Ok(record) => Ok(record.voters),
+        // A forced repair removes nobody. The error for a missing leader says which nodes to start.
+        Err(_) if dead_nodes.is_empty() => Err(Error::NoLeader(no_leader_reason(world))),
+        Err(why) => Err(world.hosts.rejected(why)),
+    }
 }
 
 /// Aligns the simulator with the cluster's only node, which has just restarted. If the node's WAL
@@ -347,6 +400,13 @@ fn knows_last_change(world: &World, id: NodeId) -> bool {
     let node_ids = node_record.members.iter().map(|member| member.id);
     let newest_ids = newest.members.iter().map(|member| member.id);
     if !node_ids.eq(newest_ids) || node_record.cleared_before != newest.cleared_before {
+        return false;
+    }
+
+    // The node would take up the join again, although its joiner is about to be stopped.
+    if aborted_joiner(world, agent.election().committed())
+        .is_some_and(|id| !world.hosts.is_down(id))
+    {
         return false;
     }
 

@@ -154,13 +154,23 @@ pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
     // If a forced removal has given up on a missing voter, new voters are being appointed in its
     // place. The error then names all nodes that were given up, not the voters that are down.
     let given_up = world.hosts.given_up();
-    let down = world.hosts.names_of(missing.iter().filter(|id| world.hosts.is_down(**id)));
-    let has_appointment = down.iter().any(|name| given_up.contains(name));
+    let mut down: Vec<NodeId> = missing.iter().copied().collect();
+    down.retain(|id| world.hosts.contains(*id) && world.hosts.is_down(*id));
+    let has_appointment = down.iter().any(|id| given_up.contains(&world.hosts.name(*id)));
+
+    // Lost votes come back with an appointment, which needs every node.
+    let mut without_vote = Vec::new();
+    if !missing.is_empty() {
+        without_vote = world.hosts.ids_where(|id, _| world.hosts.has_lost_vote(id));
+    }
+    if !without_vote.is_empty() {
+        down.extend(
+            world.hosts.ids_where(|id, _| world.hosts.is_down(id) && !missing.contains(&id)),
+        );
+    }
     let lost = LostMajority {
-        down: if has_appointment { given_up } else { down },
-        without_vote: world
-            .hosts
-            .names_of(missing.iter().filter(|id| world.hosts.has_lost_vote(**id))),
+        down: if has_appointment { given_up } else { world.hosts.names_of(&down) },
+        without_vote: world.hosts.names_of(&without_vote),
         has_appointment,
     };
     NoLeaderReason { why, lost }

@@ -254,17 +254,13 @@ fn e204_only_voter_is_replaced() {
     let (_, reason) =
         world.until("it answers", || Client::new().ask(nodes[0], "GET", "/kv/apple", b""));
     assert!(reason.contains("has lost part of its log"), "{reason}");
-    let removal = format!("removenode {} --force", nodes[0].port);
-    let advice = format!("stop it, remove it with `{removal}`");
-    wait_until("it advises a removal", || {
-        text(&client(nodes[1], "repair", &[]).stderr).contains(&advice)
+    wait_until("it advises a forced repair", || {
+        text(&client(nodes[1], "repair", &[]).stderr).contains("hint: run `repair --force`")
     });
 
-    world.kill(nodes[0]);
-    wait_until("it is removed", || client(nodes[1], &removal, &[]).status.success());
-    fs::remove_dir_all(world.directory(nodes[0].port)).unwrap();
-    world.start(nodes[0], &["--join", &nodes[1].address()]);
-    assert_eq!(world.until("it has joined", || get(nodes[0], "apple?consistency=all")), "red");
+    let output = client(nodes[1], "repair --force", &[]);
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    assert_eq!(world.until("it is restored", || get(nodes[0], "apple?consistency=all")), "red");
 }
 
 /// It once became E204, "no leader", and a joining node retried that for two minutes.

@@ -119,8 +119,11 @@ impl Scripted for Cluster {
                 self.output.extend(result.err().map(|reason| format!("rejected: {reason}")));
             }
             Command::Force { node, voters } => {
-                let voters = self.next_topology(node, None, Some(voters)).record().voters.clone();
-                self.act(node, |node, now, out| node.appoint(now, voters, &mut || 0, out))
+                let record = self.next_topology(node, None, Some(voters)).record().clone();
+                let lost_up_to = TopologyOrder { term: 500, epoch: Epoch(50) };
+                self.act(node, |node, now, out| {
+                    node.appoint(now, record, lost_up_to, &mut || 0, out)
+                })
             }
             Command::Gossip(from, to) => {
                 let (term, leader) =
