@@ -111,6 +111,8 @@ pub(crate) struct LiveClient {
     failing: BTreeMap<String, Time>,
     /// Counts the reads whose level is below a majority, to rotate them over a key's replicas.
     weak_reads: usize,
+    /// Set once this client or a fork has sent a write that needs less than a majority.
+    has_weak_write: Arc<AtomicBool>,
     /// The last node tried by the latest key request.
     last_contact: Option<String>,
     /// Remarks for the user, kept until [`LiveClient::take_notes`].
@@ -127,6 +129,7 @@ impl LiveClient {
     pub(crate) fn fork(&self) -> LiveClient {
         let mut fork = LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing));
         fork.http.is_blocking = true;
+        fork.has_weak_write = Arc::clone(&self.has_weak_write);
         fork
     }
 
@@ -139,6 +142,7 @@ impl LiveClient {
             silent: BTreeMap::new(),
             failing: BTreeMap::new(),
             weak_reads: 0,
+            has_weak_write: Arc::default(),
             last_contact: None,
             notes: Vec::new(),
         }

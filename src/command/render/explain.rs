@@ -396,9 +396,15 @@ fn overlap(out: &mut TextWriter, w: usize, r: usize, n: usize) {
     if n <= 1 {
         return;
     }
-    if w + r > n {
+    // A ring change or a restore that has to do without a replica preserves only majorities.
+    let are_majorities = 2 * w.min(r) > n;
+    if are_majorities {
         out.dim(&format!(
             "Write {w} + read {r} > {n} replicas, so every read overlaps every write."
+        ));
+    } else if w + r > n {
+        out.dim(&format!(
+            "Write {w} + read {r} > {n} replicas, so reads overlap writes until a replica changes."
         ));
     } else {
         out.dim(&format!(

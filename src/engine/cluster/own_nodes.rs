@@ -12,6 +12,7 @@ use kvsim_sim::history::HistoryRecorder;
 use super::{EngineCluster, EngineSettings};
 use crate::engine::EngineKind;
 use crate::engine::adapter::{Access, Endpoint, error, locked};
+use crate::engine::live::messages::JoinStatus;
 use crate::engine::live::{Baseline, ClientSettings, LiveClient, NodeAddr, UndecidedPeers};
 use crate::engine::workload::SharedHistory;
 
@@ -69,21 +70,23 @@ impl EngineCluster {
         let client = self.own_cluster("addnode")?;
         // The nodes adopt the new ring shortly before their leader ends the change. Only then does
         // the leader report the `pairs`: the transfers from one node to another.
-        let pairs = retry.until(|| match client.join_status(name) {
+        let join = retry.until(|| match client.join_status(name) {
             Some(join) if join.pairs.is_none() => Err(error(
                 ErrorCode::Unavailable,
                 "the node is still joining",
                 "wait a few seconds",
             )),
-            join => Ok(join.and_then(|join| join.pairs)),
+            join => Ok(join),
         });
         let names = vec![name.to_owned()];
-        Ok(AdminResult::Added(match pairs {
-            Ok(Some(pairs)) => client.change_report(names, baseline, pairs, took),
+        let Ok(Some(JoinStatus { pairs: Some(pairs), copied_without, .. })) = join else {
             // The node has joined, but its leader has died or stepped down, or the wait has ended.
             // So the transfers are unknown.
-            Ok(None) | Err(_) => client.change_report(names, None, Vec::new(), took),
-        }))
+            return Ok(AdminResult::Added(client.change_report(names, None, Vec::new(), took)));
+        };
+        let mut report = client.change_report(names, baseline, pairs, took);
+        report.notes.extend(client.weak_write_note(&copied_without));
+        Ok(AdminResult::Added(report))
     }
 
     /// Removes a node that kvsim has started, by force if it `is_down`.

@@ -53,6 +53,7 @@ impl LiveClient {
             report.lost_keys = None;
         }
         report.notes.extend(notes);
+        report.notes.extend(self.weak_write_note(&copied_without));
         Ok(AdminResult::Removed(report))
     }
 

@@ -9,6 +9,8 @@
 
 mod batch;
 
+use std::sync::atomic::Ordering;
+
 use axum::http::HeaderName;
 use axum::http::header::ETAG;
 use kvsim_core::types::{
@@ -213,6 +215,11 @@ impl LiveClient {
         value: Option<&[u8]>,
         options: &RequestOptions,
     ) -> NodeRequest {
+        let replicas = usize::from(self.routing.replicas).min(self.routing.members.len());
+        if !options.level.unwrap_or_default().is_majority_of(replicas) {
+            self.has_weak_write.store(true, Ordering::Relaxed);
+        }
+
         let path = self.write_path(key, options);
         match value {
             Some(value) => NodeRequest { body: value.to_vec(), ..NodeRequest::new("PUT", &path) },

@@ -8,10 +8,12 @@
 //!
 //! If the keys cannot be listed, the change still succeeds, and its report has fewer numbers.
 
+use std::sync::atomic::Ordering;
+
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
 use kvsim_core::types::{Duration, Key, NodeId, Time};
-use kvsim_sim::api::movement::MoveTracker;
+use kvsim_sim::api::movement::{MoveTracker, weak_write_note};
 use kvsim_sim::api::{ClusterConfig, PairReport, RingChangeReport, StoredKeys};
 
 use super::LiveClient;
@@ -104,6 +106,15 @@ impl LiveClient {
             report.between_others = None;
         }
         RingChangeReport { nodes: names, ..report }
+    }
+
+    /// Warns of a ring change that has `copied_without` some replicas, if this session has written
+    /// below a majority.
+    pub(crate) fn weak_write_note(&self, copied_without: &[String]) -> Option<String> {
+        if !self.has_weak_write.load(Ordering::Relaxed) {
+            return None;
+        }
+        weak_write_note(copied_without)
     }
 
     /// Refreshes the ring, even if no refresh is due.

@@ -366,6 +366,19 @@ pub(crate) fn lost_keys_note(node_names: &str, lost: &[Key]) -> Option<String> {
     Some(format!("the newest version of {count} ({first_keys}) was lost with {node_names}"))
 }
 
+/// Warns a session that has written below a majority, if a ring change has copied without the
+/// `replicas`.
+pub fn weak_write_note(replicas: &[String]) -> Option<String> {
+    if replicas.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the keys were copied without {}, so even a read at `all` can miss a write that did not \
+         wait for a majority",
+        first_names(replicas, NAMED_KEYS)
+    ))
+}
+
 /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and
 /// the next ones. `members` must be sorted by name.
 pub(super) fn owners_by_modulo(members: &[Member], replicas: usize, token: Token) -> Replicas {

@@ -36,7 +36,7 @@ use kvsim_core::types::{Key, NodeId, Time};
 
 use self::progress::aborted;
 use super::observers::Observers;
-use crate::api::movement::MoveTracker;
+use crate::api::movement::{MoveTracker, weak_write_note};
 use crate::api::{AdminCommand, AdminResult, Error, PairReport, RepairReport, RingChangeReport};
 use crate::world::World;
 use crate::world::observation::{ChangeOrigin, Observation, Sink};
@@ -568,6 +568,9 @@ pub(super) fn move_report(
     }
     let mut report = tracker.report(&world.topology, pairs, lost, world.now.since(started));
     report.had_bandwidth = world.config.capacity.is_some_and(|it| it.bandwidth.is_some());
+    if world.clients.has_weak_write {
+        report.notes.extend(weak_write_note(&world.hosts.names_of(&moved.copied_without)));
+    }
     report.notes.extend(world.dir.directory.take_notes());
     report
 }

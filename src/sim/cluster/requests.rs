@@ -52,6 +52,11 @@ impl Clients<'_> {
         let level = options.level.unwrap_or(default_level);
         let coordinator = self.route(&key, &op, level, options.via.as_deref())?;
 
+        if level != Level::Quorum && matches!(op, ClientOp::Put { .. } | ClientOp::Delete) {
+            let replicas = self.world.topology.replicas(key.token()).len();
+            self.world.clients.has_weak_write |= !level.is_majority_of(replicas);
+        }
+
         // Register the client.
         let id = OperationId(self.world.clients.next_operation);
         self.world.clients.next_operation += 1;

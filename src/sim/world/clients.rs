@@ -25,6 +25,8 @@ pub(crate) struct PendingClients {
     pub(crate) next_operation: u64,
     /// The ids of the puts that wrote the initial keys of the latest simulated clients.
     pub(crate) preload: Range<u64>,
+    /// True once a client has sent a write that needs less than a majority of its replicas.
+    pub(crate) has_weak_write: bool,
 }
 
 /// A client that is waiting for its reply.
