@@ -12,6 +12,8 @@
 //!   observation to the others.
 //! - [`control_plane`]: elections, gossip and topologies.
 //! - [`values`], [`durability`], [`moves`]: the versions on replicas.
+//! - [`last_copies`]: that no node drops the last copy of a write.
+//! - [`overlaps`]: reads and writes at levels below a majority.
 //! - [`restarts`]: the rest of the state that a node recovers.
 //! - [`availability`]: that operations succeed when they can.
 //! - [`votes`], [`peers`], [`changes`]: the precondition of each step of an agent.
@@ -31,11 +33,13 @@ pub(crate) mod convergence;
 mod disks;
 mod durability;
 mod hints;
+mod last_copies;
 mod losses;
 mod messages;
 mod moves;
 mod observe;
 mod operations;
+mod overlaps;
 mod peers;
 pub mod probes;
 mod replies;
@@ -53,7 +57,7 @@ use std::sync::Arc;
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hlc::is_from_future;
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::types::{Epoch, Key, NodeId, Time, Version, Violation};
+use kvsim_core::types::{Epoch, Key, NodeId, Time, TokenRange, Version, Violation};
 use kvsim_sim::api::{CheckReport, MessageKind};
 use kvsim_sim::check::rules::membership::{MemberBelief, MembershipChecker};
 use kvsim_sim::cluster::Cluster;
@@ -65,8 +69,10 @@ use self::availability::Impairments;
 use self::changes::ChangeTraffic;
 use self::durability::Confirmations;
 use self::hints::HintTraffic;
+use self::last_copies::Releases;
 use self::observe::EventNotes;
 use self::operations::Exchange;
+use self::overlaps::Overlaps;
 use self::peers::PeerKnowledge;
 use self::probes::Probe;
 use self::replies::Serving;
@@ -170,6 +176,8 @@ struct Watcher {
     /// The nodes that `--force` has removed. Their hosts stay until their clients have their
     /// answers.
     written_off: BTreeSet<NodeId>,
+    releases: Releases,
+    overlaps: Overlaps,
     /// The messages of each operation whose client is waiting.
     exchanges: BTreeMap<OperationId, Exchange>,
     /// The requests of the change that each running process has led last.
@@ -187,6 +195,8 @@ struct Watcher {
     issued: BTreeSet<(Version, Key)>,
     /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
+    /// The ranges of each of those repairs, by that version.
+    promised_ranges: BTreeMap<Version, BTreeSet<TokenRange>>,
     /// The versions of each operation that were refused for that reason, each with the time of its
     /// last refusal.
     overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,

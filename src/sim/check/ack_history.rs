@@ -527,7 +527,7 @@ impl AckHistory {
     }
 
     /// Notes that a ring change was aborted. The `gainers` of a key were to become its replicas.
-    /// They drop the key, so their confirmations no longer count.
+    /// They give the key up, so their confirmations no longer count.
     pub(crate) fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
         let mut dropped = Vec::new();
         for (key, write) in self.acked() {
@@ -544,9 +544,12 @@ impl AckHistory {
         }
 
         for (key, node) in dropped {
-            if let Some(write) = self.keys.get_mut(&key).and_then(|history| history.acked.as_mut())
-            {
-                self.holders.unconfirm(write, node);
+            let Some(history) = self.keys.get_mut(&key) else { continue };
+            let Some(write) = &mut history.acked else { continue };
+            self.holders.unconfirm(write, node);
+            // A version that recovery has found only on gainers may be that of a failed write.
+            if write.guarantee.is_none() && write.confirmed().is_empty() {
+                history.acked = None;
             }
         }
     }

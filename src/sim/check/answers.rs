@@ -317,7 +317,7 @@ fn has_plain_value(world: &World, node: NodeId, key: &Key, version: Version) -> 
 /// Describes the write of `entry`, which `answer` acknowledges now.
 fn acked_write(world: &World, answer: &ClientAnswer, entry: &Entry) -> AckedWrite {
     // During a ring change, the key's future owners confirm too. They do not count if the change
-    // has aborted since, because they then drop their copies.
+    // has aborted since, because they then give their copies up.
     let holds = |node: &NodeId| world.keeps_confirmed(*node, &answer.key);
     let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
     let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);

@@ -31,9 +31,9 @@ impl Checkers {
         let key = &request.key;
         values.on_request(id.0, key, request.level);
 
-        // By the time of the answer, a survivor may have a newer write that the read could not see.
+        // By the time of the answer, a survivor may have a copy that the read could not see.
         if let ClientOp::Get | ClientOp::Change { .. } = request.op
-            && world.topology.stage().is_some()
+            && (world.topology.stage().is_some() || !removed_by_force.is_empty())
             && let Some(bound) = values.settled_before(id.0)
             && is_being_removed(world, acks, removed_by_force, (key, bound), has_held)
         {
@@ -110,8 +110,8 @@ impl Checkers {
 }
 
 /// Returns true if a forced removal is taking a quorum of the copies of a read's `bound`, or all of
-/// them. The ack history cannot excuse such a read, because it learns of the loss only when the
-/// removal ends.
+/// them, and no owner that runs has kept one. The ack history cannot excuse such a read, because it
+/// learns of the loss only when the removal ends.
 fn is_being_removed(
     world: &World,
     acks: &AckHistory,
@@ -127,6 +127,17 @@ fn is_being_removed(
             || removed_by_force.contains(&node)
     };
     if !world.hosts.ids().any(|node| is_removed(*node)) {
+        return false;
+    }
+
+    let topology = &world.topology;
+    let is_kept_by = |node: &NodeId| {
+        let is_owner = topology.is_replica(*node, key.token())
+            || topology.ring().owners(key.token()).contains(*node);
+        // A newer version may have arrived after the read was served.
+        is_owner && !is_removed(*node) && world.hosts.version_at(*node, key) == Some(bound)
+    };
+    if world.hosts.ids().any(is_kept_by) {
         return false;
     }
 

@@ -3,14 +3,15 @@
 //! - The next stage, or the new ring: a majority of the old and of the new owners of each moving
 //!   range has confirmed the fence (MOVE-4).
 //! - Giving up on a node, or leaving it out: it has refused a request, or left one unanswered for
-//!   the timeout; some fault has hit it, the leader or the network (AV-2).
+//!   the timeout, or a forced removal has named it; some fault has hit it, the leader or the
+//!   network (AV-2).
 //! - The success of a clear: it covers every write that was acknowledged before it; every member
 //!   has confirmed it (KV-7).
 //! - Sending a request again: the last try is as old as the resend interval (AV-3).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim_core::protocol::agent::ChangeId;
+use kvsim_core::protocol::agent::{Agent, ChangeId};
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply};
 use kvsim_core::protocol::ring_change::{
@@ -40,6 +41,8 @@ pub(super) struct ChangeTraffic {
     unresponsive: BTreeSet<NodeId>,
     /// True if a node has reported a lost vote. The change may then abort in its name.
     has_lost_vote: bool,
+    /// The nodes that have reported a loss of data, in a reply that the leader still awaited.
+    pub recovering: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
@@ -51,6 +54,12 @@ struct OpenRequest {
 }
 
 impl ChangeTraffic {
+    /// Returns true if `sent` is a request of a change that has not left its sender before.
+    pub fn is_new(&self, sent: &Envelope) -> bool {
+        let RequestId::Change { change, id, .. } = sent.request_id else { return false };
+        self.change != Some(change) || !self.open.contains_key(&id)
+    }
+
     /// Checks a request that leaves its sender.
     pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope) -> Option<Violation> {
         let RequestId::Change { change, id, .. } = sent.request_id else { return None };
@@ -135,6 +144,15 @@ impl ChangeTraffic {
         self.unresponsive.remove(&envelope.from);
         self.has_lost_vote |=
             matches!(answer, Ok(Reply::Fenced { condition, .. }) if condition.lost_vote);
+        let reports_loss = match answer {
+            Ok(Reply::Fenced { condition, .. }) => condition.recovering,
+            Ok(_) => false,
+            Err(refusal) => matches!(refusal, Refusal::Recovering),
+        };
+        let running = world.hosts.agent(envelope.to).and_then(Agent::change);
+        if reports_loss && running.is_some_and(|(_, change)| change.awaits(envelope.from, id)) {
+            self.recovering.insert(envelope.from);
+        }
         let is_refused =
             answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
         // A refused request is sent again, so it stays open.
@@ -152,6 +170,7 @@ impl ChangeTraffic {
     ) -> Option<Violation> {
         let has_failed = |node: &NodeId| {
             self.failed.contains(node)
+                || world.is_given_up(*node)
                 || self.open.values().any(|open| open.to == *node && self.is_overdue(world, open))
         };
         let node = match outcome {

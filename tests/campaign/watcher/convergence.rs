@@ -126,11 +126,22 @@ pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
     let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
     has_quorum(world.topology.record())
         && world.hosts.agents().all(|(_, agent)| !agent.election().has_lost_vote())
+        && !may_need_departing_node(world, absent)
         // A witness may tell it at any time, and then it stops serving.
         && !world.hosts.has_unnoticed_loss()
         && open.all(|accepted| {
             has_quorum(accepted.topology.record()) && can_elect(&accepted.former)
         })
+}
+
+/// Returns true if the node that the ring change in progress would end without is `absent`, and may
+/// have last copies: another node is absent or has lost data too. The change then has to wait.
+fn may_need_departing_node(world: &WorldView, absent: &[String]) -> bool {
+    let record = world.topology.record();
+    let departing = record.leaver().map(|leaver| leaver.id).or(record.joiner());
+    let has_lost_data = world.hosts.ids().any(|node| world.hosts.is_recovering(*node));
+    departing.is_some_and(|node| absent.contains(&world.hosts.name(node)))
+        && (absent.len() > 1 || has_lost_data)
 }
 
 /// Describes a running node that has an intent or a record of a transaction.
@@ -211,15 +222,15 @@ fn has_expired_since_floor(world: &WorldView, node: NodeId, key: &Key, entry: &E
     entry.expires.is_some_and(|expires| floor.time < expires && expires <= world.now)
 }
 
-/// Returns true if some replica keeps a value that [another has purged](has_expired_since_floor).
-pub(crate) fn has_value_to_drop(world: &WorldView) -> bool {
-    let mut stores = world.hosts.ids().filter_map(|node| world.hosts.store(*node));
-    stores.any(|store| {
-        all_entries(store).any(|(key, entry)| {
-            let mut replicas = world.topology.replicas(key.token()).as_slice().iter();
-            replicas.any(|other| has_expired_since_floor(world, *other, &key, &entry))
-        })
-    })
+/// Counts the values that replicas keep although [another has purged](has_expired_since_floor)
+/// them.
+pub(crate) fn values_to_drop(world: &WorldView) -> u64 {
+    let stores = world.hosts.ids().filter_map(|node| world.hosts.store(*node));
+    let is_purged = |(key, entry): &(Key, Entry)| {
+        let mut replicas = world.topology.replicas(key.token()).as_slice().iter();
+        replicas.any(|other| has_expired_since_floor(world, *other, key, entry))
+    };
+    stores.flat_map(all_entries).filter(is_purged).count() as u64
 }
 
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.

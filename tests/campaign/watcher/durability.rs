@@ -45,6 +45,8 @@ type Confirmation = (Version, Epoch);
 struct KeyConfirmations {
     /// The newest version that the node has ever held, or that one of its floors covered.
     ever: Option<Version>,
+    /// The newest that it has ever confirmed.
+    confirmed: Option<Version>,
     /// The newest that it must hold now.
     due: Option<Confirmation>,
     /// The newest that must survive a power loss.
@@ -77,6 +79,8 @@ impl Confirmations {
 
     fn confirm(&mut self, key: &Key, confirmation: Confirmation, world: &WorldView) {
         let known = self.keys.entry(key.clone()).or_default();
+        let (version, _) = confirmation;
+        known.confirmed = known.confirmed.max(Some(version));
         known.due = known.due.max(Some(confirmation));
         match world.config.sync {
             SyncPolicy::Always => known.synced = known.due,
@@ -91,6 +95,20 @@ impl Watcher {
     /// restored.
     pub fn is_damaged(&self, node: NodeId) -> bool {
         self.confirmed.get(&node).is_some_and(|confirmations| confirmations.was_damaged)
+    }
+
+    /// Returns true if `node` has ever confirmed this version of `key`, or a newer one.
+    pub(super) fn has_confirmed(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let known = self.confirmed.get(&node).and_then(|confirmations| confirmations.keys.get(key));
+        known.is_some_and(|known| known.confirmed >= Some(version))
+    }
+
+    /// Returns true if a clear, or a repair of the range of `key`, has made replicas refuse this
+    /// version.
+    pub(super) fn is_below_floor(&self, world: &WorldView, key: &Key, version: Version) -> bool {
+        let mut ranges = self.promised_ranges.range(version..).flat_map(|(_, ranges)| ranges);
+        version <= world.topology.record().cleared_before
+            || ranges.any(|range| range.contains(key.token()))
     }
 
     fn confirmations(&mut self, node: NodeId) -> &mut Confirmations {
@@ -139,7 +157,9 @@ impl Watcher {
             if reply.is_ok() {
                 // A damaged node takes a version that its lost floors would have refused, and its
                 // restore then drops that version as deleted.
-                if confirmations.was_damaged && Some(version) <= self.floor {
+                let may_drop = self.is_damaged(node) && self.is_below_floor(world, &key, version);
+                let confirmations = self.confirmations(node);
+                if may_drop {
                     confirmations.on_held(&key, Some(version));
                 } else {
                     confirmations.confirm(&key, confirmation, world);
@@ -320,34 +340,6 @@ impl Watcher {
                 self.findings.push(finding);
                 return;
             }
-        }
-    }
-
-    /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had.
-    /// `held` has the newest version of each key on the other nodes.
-    pub fn on_forced_removal(
-        &mut self,
-        world: &WorldView,
-        dead: &[NodeId],
-        held: &BTreeMap<Key, Version>,
-    ) {
-        self.written_off.extend(dead);
-
-        let mut live = world.acks.live(world.latest_clock());
-        let missing = live.find(|(key, write)| {
-            let explains = |node: NodeId| {
-                let cannot_give = dead.contains(&node) || world.hosts.sound_replica(node).is_none();
-                (cannot_give && self.has_held(node, key, write.version))
-                    || world.may_have_lost(node, key, write.version)
-            };
-            held.get(*key).copied() < world.acks.due(key) && !world.all_nodes_ever().any(explains)
-        });
-        if let Some((key, write)) = missing {
-            let subject =
-                format!("is removed by force and never had the last write of {}", shown(key));
-            let found = format!("{} on the other nodes", shown_version(held.get(key).copied()));
-            let expected = format!("version {} or newer", write.version);
-            self.findings.push(Violation::new(Invariant::Kv1, subject, found, expected).by(dead));
         }
     }
 

@@ -45,6 +45,9 @@ impl Watcher {
     }
 
     pub fn before_removal(&mut self, world: &WorldView, node: NodeId) {
+        if world.is_given_up(node) {
+            self.written_off.insert(node);
+        }
         if self.is_damaged(node) {
             self.last_loss = world.now;
         }
@@ -66,6 +69,6 @@ impl Watcher {
 /// Returns true if `topology` removes nodes by force that may have all durable copies of an
 /// acknowledged write.
 fn may_remove_writes(world: &WorldView, topology: &Topology) -> bool {
-    let tolerated = if world.config.sync == SyncPolicy::Always { 1 } else { 0 };
-    topology.record().dead.len() > tolerated
+    let is_on_two_disks = world.config.sync == SyncPolicy::Always && topology.record().replicas > 1;
+    topology.record().dead.len() > usize::from(is_on_two_disks)
 }

@@ -26,9 +26,12 @@ impl Watcher {
             Body::Request(request) => {
                 let found = self.check_request(world, envelope, request);
                 self.findings.extend(found);
-                self.findings.extend(
-                    self.change_traffic.entry(envelope.from).or_default().on_sent(world, envelope),
-                );
+                let traffic = self.change_traffic.entry(envelope.from).or_default();
+                let is_new = traffic.is_new(envelope);
+                self.findings.extend(traffic.on_sent(world, envelope));
+                if is_new {
+                    self.check_release(world, envelope, request);
+                }
                 self.probe_silence(world, envelope.from, envelope.to);
                 let found = self.check_operation_request(world, envelope, request);
                 self.findings.extend(found);
@@ -110,6 +113,7 @@ impl Watcher {
         let found = self.check_epoch(world, node);
         self.findings.extend(found);
         self.findings.extend(self.hint_traffic.entry(node).or_default().after_event(world, node));
+        self.check_proposal(world, node);
         if involves_agent {
             self.check_agent(world, node);
         }

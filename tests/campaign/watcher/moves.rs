@@ -63,8 +63,16 @@ impl Watcher {
     /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to
     /// drop.
     pub fn before_request(&mut self, world: &WorldView, node: NodeId, request: &Request) {
-        if let Request::Promise { version, .. } = request {
+        if let Request::Promise { ranges, version, .. } = request {
             self.floor = self.floor.max(Some(*version));
+            self.promised_ranges.entry(*version).or_default().extend(ranges.iter());
+        }
+
+        if let Request::Put { key, entry, .. } = request
+            && world.topology.stage().is_some()
+            && world.hosts.version_at(node, key) < Some(entry.version)
+        {
+            self.releases.on_put(node, key, entry.version);
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
@@ -80,6 +88,15 @@ impl Watcher {
             let found = self.check_dropped(world, copy, |node| on_disk(node, &key));
             self.findings.extend(found);
         }
+    }
+
+    /// Returns true if the ring changes at `epoch`, and all old or all new owners of `key` are
+    /// given up. Another node may then keep the key.
+    pub(super) fn needs_heir(&self, world: &WorldView, epoch: Epoch, key: &Key) -> bool {
+        let is_gone = |node: &NodeId| world.is_given_up(*node) || self.written_off.contains(node);
+        let mut sets = self.moves.write_sets(epoch, key.token());
+        self.moves.stable_owners(epoch, key.token()).is_none()
+            && sets.any(|owners| owners.as_slice().iter().all(is_gone))
     }
 
     /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
@@ -167,68 +184,48 @@ impl Watcher {
 
         let key = copy.key;
         let write = world.acks.newest(key);
-        let was_durable = |node, version| {
-            world.may_have_lost(node, key, version) || is_stored(on_disk(node), version)
+        let was_durable = |node| {
+            world.may_have_lost(node, key, copy.version) || is_stored(on_disk(node), copy.version)
         };
-        if !self.moves.is_abort(copy.epoch) {
-            // A write that timed out takes effect like any other, so its TTL or its delete counts
-            // too.
-            let now = world.latest_clock();
-            // A ballot is a tombstone that no client has written.
-            let is_gone = key.is_ballot()
-                || write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
-                || world
-                    .acks
-                    .get(key)
-                    .is_some_and(|history| history.may_be_deleted_since(copy.version, now));
-            // An owner that has confirmed it to a client need only hold it as its sync policy
-            // promises.
-            let write = write.filter(|write| write.version == copy.version);
-            let has_confirmed = |node| write.is_some_and(|write| write.confirmed().contains(node));
-            let holds = |node| {
-                world.hosts.sound_replica(node).is_some()
-                    && has_version(world, node, key, copy.version)
-            };
-            // Owners end a TTL at different times, so some may have purged the value before this
-            // node has. And damage can bring an old copy back to a former owner, long after the
-            // owners have purged its tombstone. The floor on an owner's disk counts, like a version
-            // there, also while that owner is down or recovers from a power loss.
-            let has_purged =
-                |node| is_gone && on_disk(node).is_some_and(|key| key.floor >= copy.version);
-            let has_it = |node| {
-                (has_confirmed(node) && holds(node))
-                    || was_durable(node, copy.version)
-                    || has_purged(node)
-            };
-            // An owner that a forced removal has given up gets nothing.
-            let counts = |node| has_it(node) || world.is_given_up(node);
-            return self.moves.on_dropped(&copy, counts);
-        }
-
-        // An aborted change leaves the old owners as they were, so one copy of the acknowledged
-        // version is enough.
-        let write = write?;
-        if write.is_gone(world.latest_clock()) || write.confirmed().is_empty() {
-            return None;
-        }
-        let version = world.acks.due(key)?;
+        // A write that timed out takes effect like any other, so its TTL or its delete counts
+        // too.
+        let now = world.latest_clock();
+        // A ballot is a tombstone that no client has written.
+        let is_gone = key.is_ballot()
+            || write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
+            || world
+                .acks
+                .get(key)
+                .is_some_and(|history| history.may_be_deleted_since(copy.version, now));
+        // An owner that has confirmed it to a client need only hold it as its sync policy
+        // promises.
+        let write = write.filter(|write| write.version == copy.version);
+        let has_confirmed = |node| write.is_some_and(|write| write.confirmed().contains(node));
         let holds = |node| {
-            has_version(world, node, key, version)
-                || (world.hosts.is_down(node) && write.confirmed().contains(node))
+            world.hosts.sound_replica(node).is_some() && has_version(world, node, key, copy.version)
         };
-        let copy = QuorumClaim { version, level: Level::One, ..copy };
-        self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
+        // Owners end a TTL at different times, so some may have purged the value before this
+        // node has. And damage can bring an old copy back to a former owner, long after the
+        // owners have purged its tombstone. The floor on an owner's disk counts, like a version
+        // there, also while that owner is down or recovers from a power loss.
+        let has_purged =
+            |node| is_gone && on_disk(node).is_some_and(|key| key.floor >= copy.version);
+        let has_it =
+            |node| (has_confirmed(node) && holds(node)) || was_durable(node) || has_purged(node);
+        // An owner that a forced removal has given up gets nothing.
+        let counts = |node| has_it(node) || world.is_given_up(node);
+        self.moves.on_dropped(&copy, counts)
     }
 }
 
 /// Returns true if a disk has this version of a key, or a newer one.
-fn is_stored(on_disk: Option<DurableKey>, version: Version) -> bool {
+pub(super) fn is_stored(on_disk: Option<DurableKey>, version: Version) -> bool {
     on_disk.is_some_and(|key| key.found >= Some(version))
 }
 
 /// Returns true if the table of a running node has this version of `key` or a newer one, even if
 /// its log has failed.
-fn has_version(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
+pub(super) fn has_version(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
     let Some(store) = world.hosts.store(node) else { return false };
     let range = [TokenRange { first: key.token(), last: key.token() }];
     // Several keys can have one token, so the key is compared too.

@@ -66,10 +66,14 @@ impl Watcher {
 
             Observation::Requested { id, client } => {
                 self.begin_exchange(world, id, client);
+                self.overlaps.on_requested(world, id, client);
                 self.probe_coordinator(world, client.coordinator, &client.request.key);
             }
             Observation::Decided { node, answer } => self.on_decided(world, node, answer),
-            Observation::Answered { id, .. } => self.end_exchange(id),
+            Observation::Answered { id, .. } => {
+                self.end_exchange(id);
+                self.overlaps.on_answered(id);
+            }
 
             Observation::HostAdded(node) => {
                 // Its id may have belonged to a node that never joined, or one that the only log
@@ -129,6 +133,7 @@ impl Watcher {
                 self.probe_copying(world);
                 self.probe_voter_swap(world, node, before);
                 self.note_aborted_join(world, before);
+                self.overlaps.on_topology_changed(world, node, before);
                 self.on_topology_changed(world, before);
             }
             Observation::ChangeEnded { leader, origin, outcome, started } => {
@@ -143,6 +148,7 @@ impl Watcher {
                     self.findings.extend(found);
                 }
             }
+            Observation::VotersAppointed(node) => self.check_appointment(world, node),
             Observation::WritingOff(dead) => {
                 self.on_forced_removal(world, dead, &world.hosts.newest_versions(dead))
             }
@@ -158,6 +164,10 @@ impl Watcher {
         }
         self.event.node = event.node();
         self.event.involves_agent = involves_agent(world, event);
+        // An operator's command comes between two events, and may have led to a proposal.
+        if let Some(node) = self.event.node {
+            self.check_proposal(world, node);
+        }
 
         // The probe looks for tombstones that maintenance purges, so they are counted only if
         // maintenance is due.
@@ -291,7 +301,10 @@ impl Watcher {
                 self.hit(Probe::ExactQuorum, u64::from(is_exact));
                 self.on_stored(world, node, answer);
             }
-            Ok(Outcome::Found { .. }) => self.probe_read(answer),
+            Ok(Outcome::Found { .. }) => {
+                self.probe_read(answer);
+                self.check_overlap(world, node, answer);
+            }
             Ok(Outcome::Failed(_)) => self.check_failed_put(world, node, answer),
             Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) | Err(_) => {}
         }

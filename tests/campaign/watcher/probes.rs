@@ -80,6 +80,18 @@ named_enum! {
         PurgedByRecoveringOwner = "copy dropped that a recovering owner had purged",
         /// An aborting change sent entries back to an old owner that had lost them.
         HandedBack = "copies handed back",
+        /// A forced removal began while the removal of another node was fencing.
+        ForcedAtFencing = "forced removal while a removal fences",
+        /// The same while that removal was copying.
+        ForcedAtCopying = "forced removal while a removal copies",
+        /// The same while reads asked both rings.
+        ForcedAtReading = "forced removal while a removal reads both",
+        /// The same while that removal was retiring its node.
+        ForcedAtRetiring = "forced removal while a removal retires",
+        /// A node was sent entries to keep, because all their owners were given up.
+        KeptByHeir = "copies sent to an heir",
+        /// A forced repair appointed new voters.
+        ForcedRepair = "voters appointed by a forced repair",
         /// A node was restored from other replicas, and lacks a write that it had lost alone.
         RestoredAfterLoss = "node restored after the loss of an only copy",
         /// A suspected node proved to be up.
@@ -96,6 +108,8 @@ named_enum! {
         RotNoticed = "rot noticed by a running node",
         /// A write was acknowledged by no more replicas than it needed.
         ExactQuorum = "write at exactly W",
+        /// A read had to find a write, although one of their levels is below a majority.
+        OverlapBelowMajority = "overlap checked below a majority",
         /// A read missed an acknowledged write.
         StaleRead = "stale read",
         /// A write was lost because clocks were wrong.
@@ -220,6 +234,7 @@ impl Watcher {
             Body::Request(Request::Absorb { epoch, entries, .. }) => {
                 let Some((key, _)) = entries.first() else { return };
                 let sets: Vec<_> = self.moves.write_sets(*epoch, key.token()).collect();
+                self.hit(Probe::KeptByHeir, u64::from(sets.iter().all(|set| !set.contains(to))));
                 let [old, new] = &sets[..] else { return };
                 // Without a gainer, or in a forced removal, old owners also send to each other.
                 let is_from_gainer =
@@ -334,6 +349,23 @@ impl Watcher {
             _ => {}
         }
     }
+}
+
+/// Returns the situation of a forced removal that begins now, if another removal is under way on
+/// a ring with fewer than three replicas.
+pub(crate) fn forced_removal_probe(world: &WorldView) -> Option<Probe> {
+    let record = world.topology.record();
+    let (stage, next) = record.change.as_ref()?;
+    let is_removal = next.len() < record.members.len() && record.dead.is_empty();
+    if !is_removal || usize::from(record.replicas).min(next.len()) >= 3 {
+        return None;
+    }
+    Some(match stage {
+        Stage::Fencing => Probe::ForcedAtFencing,
+        Stage::Copying => Probe::ForcedAtCopying,
+        Stage::ReadBoth => Probe::ForcedAtReading,
+        Stage::Retiring => Probe::ForcedAtRetiring,
+    })
 }
 
 /// Returns true if there are other zones, and the other nodes of the zone of `node` are all down.

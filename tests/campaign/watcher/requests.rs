@@ -4,7 +4,7 @@
 //! - Any request of a change: the sender has led the change's term, and knows no later one unless
 //!   it announces a final ring (ELECT-2).
 //! - `Put`, `Get`, `Version`, `Prepare`, `Absorb`, `Confirm`, `Drop`: the receiver takes writes of
-//!   each key at that epoch (RING-6).
+//!   each key at that epoch, or the key needs an heir (RING-6).
 //! - `Page` of values, `Floors`, `Digest`, `Promise`, `RaiseFloor`: the receiver owns both ends of
 //!   each range (RING-6).
 //! - `Entries`, `Confirm`, `Absorb`, `Drop`: it has at most a page of keys (AV-2).
@@ -107,7 +107,7 @@ impl Watcher {
             .wrong_epoch(world, sent.from, request)
             .or_else(|| self.wrong_leader(world, sent, request))
             .or_else(|| too_many_keys(world, request))
-            .or_else(|| self.wrong_receiver(sent.to, request))
+            .or_else(|| self.wrong_receiver(world, sent.to, request))
             .or_else(|| self.wrong_content(world, sent.to, request))?;
         Some(
             Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected)
@@ -162,7 +162,12 @@ impl Watcher {
         second.map(|_| (Invariant::Elect1, format!("two leaders of term {term}"), "one".to_owned()))
     }
 
-    fn wrong_receiver(&self, to: NodeId, request: &Request) -> Option<Objection> {
+    fn wrong_receiver(
+        &self,
+        world: &WorldView,
+        to: NodeId,
+        request: &Request,
+    ) -> Option<Objection> {
         let epoch = request.epoch();
         let foreign_range = |ranges: &[TokenRange]| {
             let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
@@ -172,16 +177,18 @@ impl Watcher {
             let found = format!("a range that it does not own at epoch {}", epoch.0);
             Some((Invariant::Ring6, found, "only its own".to_owned()))
         };
+        let not_kept = |key: &Key| {
+            if self.needs_heir(world, epoch, key) { None } else { self.not_owned(to, epoch, key) }
+        };
         match request {
             Request::Put { key, .. }
             | Request::Get { key, .. }
             | Request::Version { key, .. }
             | Request::Prepare { key, .. } => self.not_owned(to, epoch, key),
-            Request::Absorb { entries, .. } => {
-                entries.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
-            }
-            Request::Confirm { versions: keys, .. } | Request::Drop { deleted: keys, .. } => {
-                keys.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
+            Request::Absorb { entries, .. } => entries.iter().find_map(|(key, _)| not_kept(key)),
+            Request::Confirm { versions, .. } => versions.iter().find_map(|(key, _)| not_kept(key)),
+            Request::Drop { deleted, .. } => {
+                deleted.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
             }
             Request::Page { ranges, values: true, .. }
             | Request::Floors { ranges, .. }
@@ -302,7 +309,9 @@ impl Watcher {
             |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
-        let others = world.hosts.ids().filter(|other| !self.written_off.contains(other));
+        // One that has left has handed its foreign data over, but keeps it until it stops.
+        let has_left = |node| self.written_off.contains(&node) || world.topology.has_removed(node);
+        let others = world.hosts.ids().filter(|other| !has_left(**other));
         for other in others.filter_map(|other| intact(*other)) {
             let (versions, _) = other.store().versions(&[range], None, usize::MAX);
             for (key, version) in versions.into_iter().filter(|(_, it)| *it <= floor) {

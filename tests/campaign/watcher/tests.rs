@@ -3,6 +3,7 @@
 //! A test plants it by showing the watcher what has not happened, or by writing to a store behind
 //! the back of its node.
 
+mod copies;
 mod excuses;
 mod operations;
 mod preconditions;
@@ -586,19 +587,6 @@ fn detects_log_stop_without_fault() {
         .stop("a", &std::io::Error::other("for no reason"));
     let found: Vec<_> = cluster.check().violations.iter().map(Violation::to_string).collect();
     assert_eq!(found, ["WAL-6 a: had no disk fault: found a stopped log, expected a working one"]);
-}
-
-#[test]
-fn forced_removal_excuses_only_held_keys() {
-    let mut cluster = cluster();
-    with_watcher(&mut cluster, |watcher, world| {
-        watcher.on_forced_removal(world, &[A], &BTreeMap::new())
-    });
-    assert_eq!(caught(&cluster), [""; 0], "it once had every key");
-    with_watcher(&mut cluster, |watcher, world| {
-        watcher.on_forced_removal(world, &[NodeId(3)], &BTreeMap::new())
-    });
-    assert_eq!(caught(&cluster), ["KV-1"]);
 }
 
 #[test]

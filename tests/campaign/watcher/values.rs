@@ -153,6 +153,7 @@ impl Watcher {
         for IncomingVersion { key, version, epoch, is_put, before, may_drop } in versions {
             let Some(process) = world.hosts.process(node) else { return };
             let after = world.hosts.version_at(node, &key);
+            let is_heir = !is_put && self.needs_heir(world, epoch, &key);
             let confirmations = self.confirmed.entry(node).or_default();
             let due = if may_drop { None } else { before };
             self.findings.extend(
@@ -160,9 +161,10 @@ impl Watcher {
             );
             if after != before {
                 confirmations.on_held(&key, after);
-                let misplaced =
-                    self.moves.on_taken(node, process.replica().topology_epoch(), key.token());
-                self.findings.extend(misplaced);
+                let epoch = process.replica().topology_epoch();
+                if !is_heir {
+                    self.findings.extend(self.moves.on_taken(node, epoch, key.token()));
+                }
             }
 
             // The answer to a page does not say which of its versions a floor has refused.

@@ -263,6 +263,19 @@ fn abort_removes_pending_replica_confirmation() {
     assert!(is_destroyed(&acks));
 }
 
+/// A reopened cluster cannot tell whether a write that only a joiner has was acknowledged.
+#[test]
+fn abort_forgets_version_recovered_only_from_gainers() {
+    let is_expected = |holders: &[u32]| {
+        let mut acks = AckHistory::default();
+        acks.on_recovered(&key("a"), &entry(5, Some("5")), nodes(holders), &[NodeId(1)], false);
+        acks.on_aborted(|_| Some(replicas(&[4])));
+        acks.newest(&key("a")).is_some()
+    };
+    assert!(is_expected(&[1, 4]));
+    assert!(!is_expected(&[4]));
+}
+
 /// The newer of two deletes fails. The older one may still take effect.
 #[test]
 fn failed_delete_does_not_cancel_other_delete() {

@@ -71,7 +71,8 @@ impl StateCheck<'_> {
             };
             findings.extend(checker.on_view(id, &view, &truth));
             // Compare only the views of members that have been up and healthy for long enough.
-            if is_calm && is_well(world, id, id) {
+            // A node whose log has lost the ring knows nobody to gossip with.
+            if is_calm && is_well(world, id, id) && !agent.adopted().nodes().is_empty() {
                 calm_views.push((id, view));
             }
         }

@@ -26,6 +26,7 @@ use kvsim_core::types::{Epoch, Invariant, Key, Level, NodeId, Replicas, Version,
 
 use super::{NextStep, StateCheck};
 use crate::api::CheckReport;
+use crate::check::Checkers;
 use crate::check::ack_history::{AckHistory, AckedWrite, KeyHistory};
 use crate::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use crate::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version};
@@ -46,6 +47,8 @@ struct CopyCensus<'a> {
     total: u64,
     /// The nodes that are down, or whose log has failed. They may hold anything.
     unreadable: BTreeSet<NodeId>,
+    /// The nodes that a forced removal has taken off the ring, until their loss is written off.
+    removed_by_force: &'a [NodeId],
     /// The keys whose replicas must be equal after a repair (REP-2).
     repaired_keys: BTreeSet<Key>,
     /// The stored or returned values that no client has written (KV-4).
@@ -73,7 +76,7 @@ impl StateCheck<'_> {
     ) -> Option<()> {
         let world = self.world;
         let acks = &self.checkers.acks;
-        let mut census = CopyCensus::new(world, acks);
+        let mut census = CopyCensus::new(world, self.checkers);
         for (id, name, process) in world.hosts.running() {
             if world.hosts.is_readable(id) {
                 next_step()?;
@@ -149,7 +152,8 @@ impl StateCheck<'_> {
 }
 
 impl<'a> CopyCensus<'a> {
-    fn new(world: &'a World, acks: &'a AckHistory) -> CopyCensus<'a> {
+    fn new(world: &'a World, checkers: &'a Checkers) -> CopyCensus<'a> {
+        let Checkers { acks, removed_by_force, .. } = checkers;
         let unreadable =
             world.hosts.ids().copied().filter(|id| !world.hosts.is_readable(*id)).collect();
         CopyCensus {
@@ -159,6 +163,7 @@ impl<'a> CopyCensus<'a> {
             up_to_date_counts: vec![0; acks.keys().count()],
             total: 0,
             unreadable,
+            removed_by_force,
             repaired_keys: BTreeSet::new(),
             unwritten: acks.unwritten_reads.clone(),
             failed: Vec::new(),
@@ -515,8 +520,9 @@ impl<'a> CopyCensus<'a> {
         report.add("KV-1", checked, violations);
 
         if unverified > 0 {
+            let versions = if unverified == 1 { "version is" } else { "versions are" };
             report.notes.push(format!(
-                "{unverified} acknowledged versions are only on nodes that are down or failed"
+                "{unverified} acknowledged {versions} only on nodes that are down or failed"
             ));
         }
     }
@@ -528,10 +534,14 @@ impl<'a> CopyCensus<'a> {
             && history.may_be_gone(self.world.latest_clock())
     }
 
-    /// Returns true if a node that cannot be read has confirmed `write`, or is a replica of `key`.
+    /// Returns true if a node that cannot be read has confirmed `write`, is a replica of `key`, or
+    /// may have been one until its forced removal.
     fn may_be_on_unreadable_node(&self, key: &Key, write: &AckedWrite) -> bool {
         self.unreadable.iter().any(|&node| {
-            write.confirmed().contains(node) || self.world.topology.is_replica(node, key.token())
+            write.confirmed().contains(node)
+                || self.world.topology.is_replica(node, key.token())
+                || self.world.topology.record().dead.contains(&node)
+                || self.removed_by_force.contains(&node)
         })
     }
 

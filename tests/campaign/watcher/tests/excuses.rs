@@ -5,7 +5,7 @@ use kvsim_sim::api::DiskCorruption;
 use kvsim_sim::check::rules::election::VoterPromises;
 
 use super::*;
-use crate::watcher::convergence::{has_value_to_drop, unfinished_work};
+use crate::watcher::convergence::{unfinished_work, values_to_drop};
 
 /// A replica that has missed a floor from the future keeps what the others have purged. A repair
 /// drops a value at once.
@@ -47,8 +47,9 @@ fn value_that_expires_after_a_repair_waits_for_the_next() {
         let entry = Entry::new(Some(b"value"[..].into()), version, Some(time(expires_ms)));
         world.hosts.store(A).unwrap().put(epoch, &Key::new("key").unwrap(), &entry).unwrap();
         world.hosts.store(B).unwrap().raise_floor(epoch, &[TokenRange::ALL], floor).unwrap();
-        assert_eq!(has_value_to_drop(&world), unfinished_work(&cluster, &[]).is_none());
-        has_value_to_drop(&world)
+        let is_converged = unfinished_work(&cluster, &[]).is_none();
+        assert_eq!(values_to_drop(&world), u64::from(is_converged));
+        is_converged
     };
     assert!(is_converged(500, 200));
     assert!(!is_converged(5_000, 200), "the value has not expired");
