@@ -5,9 +5,10 @@
 //! [probe](crate::watcher::probes::Probe) counts how often the situation arises. The plan's own
 //! steps follow, on whatever the opening has left.
 
+use kvsim_core::ring::topology::MAX_VOTERS;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_core::types::{Duration, Level};
-use kvsim_sim::api::{DiskCorruption, Fault, HealScope, MessageKind};
+use kvsim_sim::api::{DiskCorruption, Fault, HealScope, KillStage, MessageKind};
 use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
 
 use super::draw::{STALL_TIME, pick};
@@ -17,7 +18,9 @@ use super::variations::{ELECTION_TIME, STALL_POINTS, first_nodes};
 
 /// Puts an opening before the steps of one plan in four, if one suits its cluster and `profile`.
 pub(super) fn add_to(plan: &mut SeedPlan, profile: Profile) {
-    use NemesisKind::{Join, Kill, KillTrap, Leave, Partition, Pause, PowerLoss, Rot, Wipe};
+    use NemesisKind::{
+        ForcedRemoval, Join, Kill, KillTrap, Leave, Partition, Pause, PowerLoss, Rot, Wipe,
+    };
 
     let mut rng = RngStreams::new(plan.config.seed).stream("openings");
     // A plan that relies on one mechanism lacks the repairs and ring changes of the openings.
@@ -28,11 +31,13 @@ pub(super) fn add_to(plan: &mut SeedPlan, profile: Profile) {
     let nodes = plan.config.nodes;
     let may_damage =
         plan.config.recover_prefix && profile.allows(&[Join, KillTrap, PowerLoss, Rot, Wipe]);
-    let scripts: [(Script, bool); 6] = [
+    let scripts: [(Script, bool); 8] = [
         (Opening::outdate_pre_vote, nodes >= 6 && profile.allows(&[Partition, Pause])),
         (Opening::restart_after_removal, profile.allows(&[Join, Leave, Kill, Partition])),
+        (Opening::force_during_removal, nodes >= 2 && profile.allows(&[Leave, ForcedRemoval])),
         (Opening::revive_purged_copies, may_damage && nodes >= 3),
         (Opening::damage_during_join, may_damage && nodes <= 2),
+        (Opening::lose_most_votes, may_damage && nodes >= 2),
         (Opening::forget_abort, may_damage && nodes <= 2),
         (Opening::grow_after_loss, may_damage && nodes == 1),
     ];
@@ -100,6 +105,45 @@ impl Opening<'_> {
         opening.advance(ELECTION_TIME);
     }
 
+    /// Kills nodes at any stage of another node's removal, and removes them by force. With few
+    /// replicas, the leaver then has the last copies of some keys.
+    fn force_during_removal(opening: &mut Opening<'_>) {
+        opening.plan.config.replicas = pick(&mut opening.rng, &[1, 1, 2]);
+        opening.requests(40, None);
+
+        // A removal aborts in its first two stages, unless its leader dies too. So the dead nodes
+        // are the first ones, which vote.
+        let leaver = opening.any_member();
+        let count = pick(&mut opening.rng, &[1, 2, 3]);
+        let others = opening.members.iter().filter(|member| **member != leaver);
+        let mut dead: Vec<String> = others.take(count).cloned().collect();
+        let stages =
+            [KillStage::Fencing, KillStage::Copying, KillStage::Reading, KillStage::Retiring];
+        let at = pick(&mut opening.rng, &stages);
+        for node in dead.clone() {
+            opening.fault(NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss: false }));
+        }
+        opening.fault(NemesisOp::Leave { nodes: vec![leaver.clone()], force: false });
+        opening.requests(30, None);
+        opening.advance(Duration::SECOND);
+
+        if opening.rng.below(3) == 0 {
+            opening.fault(NemesisOp::Kill { node: leaver.clone(), power_loss: false });
+            if opening.rng.below(3) == 0 {
+                dead.push(leaver.clone());
+            }
+        }
+        // The operator repeats the command, in case it has waited for the leaver.
+        for _ in 0..2 {
+            opening.fault(NemesisOp::Leave { nodes: dead.clone(), force: true });
+            for _ in 0..30 {
+                opening.requests(1, None);
+                opening.advance(Duration::from_millis(150));
+            }
+            opening.fault(NemesisOp::Restart(leaver.clone()));
+        }
+    }
+
     /// Moves keys away, and has their new owners purge them. Then a flipped bit may bring them back
     /// to a former owner, while all other nodes recover from a power loss.
     fn revive_purged_copies(opening: &mut Opening<'_>) {
@@ -133,6 +177,23 @@ impl Opening<'_> {
         let wait = pick(&mut opening.rng, &[1, 10, 100, 2_000]);
         opening.advance(Duration::from_millis(wait));
         opening.damage_any_way(node(1));
+        if opening.rng.below(2) == 0 {
+            opening.force_repair();
+        }
+    }
+
+    /// Damages the disks of most voters, or of all nodes, and has a forced repair appoint others.
+    /// The plan's own faults may strike at any moment of that.
+    fn lose_most_votes(opening: &mut Opening<'_>) {
+        opening.plan.config.replicas = pick(&mut opening.rng, &[1, 2, 3]);
+        opening.requests(40, None);
+
+        let most = opening.members.len().min(MAX_VOTERS).div_ceil(2);
+        let count = pick(&mut opening.rng, &[most, most, opening.members.len()]);
+        for index in 0..count {
+            opening.damage(opening.members[index].clone(), DiskCorruption::Rot);
+        }
+        opening.force_repair();
     }
 
     /// Has the only voter abort a join while node2 is down, and then damages the voter's disk.
@@ -144,10 +205,10 @@ impl Opening<'_> {
         opening.requests(20, None);
         opening.advance(ELECTION_TIME);
 
-        // A donor that recovers from a power loss aborts the join. The other donor dies before it
-        // hears of that.
+        // A donor that recovers from a power loss aborts the join. The other donor dies at the
+        // fence that would tell it of that.
         opening.join(1.0);
-        opening.kill_at(opening.members[1].clone(), (MessageKind::Page, 1), STALL_TIME);
+        opening.kill_at(opening.members[1].clone(), (MessageKind::Fence, 5), STALL_TIME);
         opening.advance(Duration::from_millis(3));
         opening.fault(NemesisOp::Kill { node: node(1), power_loss: true });
         opening.fault(NemesisOp::Restart(node(1)));
@@ -188,6 +249,15 @@ impl Opening<'_> {
         self.steps.push(PlanStep::Advance(time));
     }
 
+    /// Begins a forced repair, and gives it up to three seconds.
+    fn force_repair(&mut self) {
+        self.fault(NemesisOp::ForceRepair);
+        for _ in 0..self.rng.below(30) {
+            self.requests(1, None);
+            self.advance(Duration::from_millis(100));
+        }
+    }
+
     fn any_member(&mut self) -> String {
         self.members[self.rng.below(self.members.len() as u64) as usize].clone()
     }
@@ -212,8 +282,8 @@ impl Opening<'_> {
         self.damage(node, damage);
     }
 
-    /// Damages the disk of `node`, and restarts it. A plan may damage only one disk, so its own
-    /// damage goes.
+    /// Damages the disk of `node`, and restarts it. The plan's own damage goes, because it
+    /// assumes that all other disks are intact.
     fn damage(&mut self, node: String, damage: DiskCorruption) {
         self.plan.steps.retain(|step| {
             !matches!(step, PlanStep::Nemesis(NemesisOp::Damage { .. } | NemesisOp::RotRecord(_)))

@@ -229,6 +229,8 @@ pub enum NemesisOp {
     Leave { nodes: Vec<String>, force: bool },
     /// Runs anti-entropy.
     Repair,
+    /// Runs anti-entropy, after an appointment of new voters if the nodes can elect no leader.
+    ForceRepair,
     /// Gives these admin commands at the same moment, as several operators do. Each waits for its
     /// own result.
     Together(Vec<NemesisOp>),
@@ -270,6 +272,7 @@ impl NemesisOp {
             NemesisOp::Leave { force: true, .. } => "forced removal",
             NemesisOp::Leave { .. } => "removal",
             NemesisOp::Repair => "repair",
+            NemesisOp::ForceRepair => "forced repair",
             NemesisOp::Together(_) => "commands at once",
         }
     }
@@ -298,6 +301,7 @@ impl NemesisOp {
                 AdminCommand::RemoveNodes { names: nodes.clone(), force: *force }
             }
             NemesisOp::Repair => AdminCommand::Repair,
+            NemesisOp::ForceRepair => AdminCommand::ForceRepair,
             NemesisOp::Clear => AdminCommand::ClearData,
             _ => return None,
         })
@@ -332,7 +336,7 @@ impl NemesisOp {
                 AdminJob::launch(cluster, command)?
             }
             NemesisOp::Repair => _ = cluster.repair()?,
-            NemesisOp::Together(_) => {
+            NemesisOp::ForceRepair | NemesisOp::Together(_) => {
                 unreachable!("the run starts these, because it has to poll them")
             }
         }
@@ -381,6 +385,7 @@ impl fmt::Display for NemesisOp {
             }
             NemesisOp::Leave { nodes, .. } => write!(f, "removenode {}", nodes.join(" ")),
             NemesisOp::Repair => write!(f, "repair"),
+            NemesisOp::ForceRepair => write!(f, "repair --force"),
             NemesisOp::Together(ops) => {
                 let ops: Vec<String> = ops.iter().map(NemesisOp::to_string).collect();
                 write!(f, "at once: {}", ops.join(", "))

@@ -3,6 +3,7 @@
 
 mod damage;
 mod healing;
+mod intact_versions;
 mod mechanisms;
 mod operators;
 mod progress;
@@ -22,7 +23,7 @@ use kvsim_sim::cluster::{AdminJob, Backing, Cluster};
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use crate::watcher::Watch;
-use crate::watcher::probes::Probe;
+use crate::watcher::probes::{Probe, forced_removal_probe};
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
@@ -45,8 +46,8 @@ pub struct SeedOutcome {
     pub terms: u64,
     /// The virtual time at the end.
     pub took: Time,
-    /// True if no member with an intact log knew the ring, so that no forced removal could go on
-    /// from it.
+    /// True if no log of a running member knew the ring, so that no forced command could go on from
+    /// it.
     pub is_stranded: bool,
     /// True if the history of some key is unchecked, because the search for its order gave up.
     pub is_undecided: bool,
@@ -216,6 +217,7 @@ impl<'a> SeedRun<'a> {
                 | NemesisOp::Resume(_)
                 | NemesisOp::Heal(_)
                 | NemesisOp::Repair
+                | NemesisOp::ForceRepair
                 | NemesisOp::BackUp(_)
         );
         let counts = if mends { &mut self.outcome.mended } else { &mut self.outcome.faults };
@@ -227,10 +229,17 @@ impl<'a> SeedRun<'a> {
         if let NemesisOp::Together(ops) = op {
             return self.start_jobs(ops);
         }
+        if let NemesisOp::ForceRepair = op {
+            return self.start_jobs(std::slice::from_ref(op));
+        }
         if let NemesisOp::Leave { nodes, force: true } = op {
             // The operator may have to ask more than once, so this is a job too.
             self.await_detection(nodes);
-            return self.start_jobs(std::slice::from_ref(op));
+            self.start_jobs(std::slice::from_ref(op))?;
+            if let Some(probe) = forced_removal_probe(&self.cluster.world_view()) {
+                *self.outcome.probes.entry(probe).or_default() += 1;
+            }
+            return Ok(());
         }
 
         // A command that waited for its end would keep the next requests and faults from

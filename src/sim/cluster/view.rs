@@ -199,6 +199,14 @@ impl<'a> WorldView<'a> {
         disks::after_power_loss(self.world, node)
     }
 
+    /// Returns the data that a node would find if it started now with `--recover prefix`, or `None`
+    /// if it could not start. This method is slow.
+    pub fn after_prefix_recovery(&self, node: NodeId) -> Option<Store> {
+        let mut options = self.world.store_options();
+        options.wal.recover_prefix = true;
+        self.world.dir.after_restart(&self.hosts.name(node), options)
+    }
+
     /// Returns true if a node's WAL is fsynced up to `end`, a file and an offset. Returns false if
     /// `end` is `None`.
     pub fn is_synced(&self, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {

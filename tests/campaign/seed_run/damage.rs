@@ -17,6 +17,7 @@ use kvsim_sim::api::{Error, RequestOptions};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
+use super::intact_versions::IntactVersions;
 use super::{RunResult, SeedRun, an_error, ensure_none};
 use crate::watcher::Watch;
 use crate::watcher::convergence;
@@ -56,7 +57,7 @@ impl SeedRun<'_> {
         let world = self.cluster.world_view();
         let members = world.topology.record().survivors(&BTreeSet::new());
         let is_all_damaged = members.iter().all(|member| self.cluster.is_damaged(member.id));
-        // The damage may have taken any value, so none is required.
+        // The damage may have taken any last value.
         match self.cluster.rig().seal_logs().and_then(|()| self.reopen(&BTreeSet::new())) {
             Ok(found) => ensure_none(found),
             Err(Error::Storage(NothingIntact { .. } | AllWalsGone { .. })) if is_all_damaged => {
@@ -66,9 +67,11 @@ impl SeedRun<'_> {
         }
     }
 
-    /// Starts another cluster on the same files. It must have the last values of `keys`, and take a
-    /// write. Returns its first violation.
+    /// Starts another cluster on the same files. It must keep what the logs have before their
+    /// damage, have the last values of `keys`, and take a write. Returns its first violation.
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
+        let intact = IntactVersions::read(&self.cluster.world_view());
+
         // Only periodic repair makes these replicas equal, and some plans turn it off.
         let repair_every = Some(TIMEOUT / 4);
         let config =
@@ -81,6 +84,8 @@ impl SeedRun<'_> {
             Arc::default(),
         )?;
 
+        cluster.watch(true);
+
         let deadline = cluster.now() + TIMEOUT;
         while let Some(work) = convergence::unfinished_work(&cluster, &[]) {
             if cluster.now() > deadline {
@@ -89,6 +94,9 @@ impl SeedRun<'_> {
             cluster.advance_part(cluster.now() + POLL_INTERVAL);
         }
 
+        if let Some(lost) = intact.check_kept(&self.cluster.world_view(), &cluster.world_view()) {
+            return Ok(Some(lost));
+        }
         for key in keys {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {

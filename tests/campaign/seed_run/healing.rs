@@ -79,7 +79,7 @@ impl SeedRun<'_> {
         }
         self.remove_or_fail(&damaged)?;
         if !self.outcome.is_stranded {
-            self.remove_voters_without_votes()?;
+            self.replace_lost_votes()?;
         }
         if self.outcome.is_stranded {
             return self.recover_stranded();
@@ -250,9 +250,9 @@ impl SeedRun<'_> {
         }
     }
 
-    /// Removes the nodes that have lost their votes, as an operator would, if they leave no
-    /// majority of voters.
-    fn remove_voters_without_votes(&mut self) -> RunResult {
+    /// Gets a leader as an operator would, if nodes that have lost their votes leave no majority of
+    /// voters. Mostly that is a forced repair, as the hints say, and sometimes a forced removal.
+    fn replace_lost_votes(&mut self) -> RunResult {
         if self.outcome.faults.contains_key(DiskCorruption::Backup.name())
             || self.cluster.world_view().hosts.has_unnoticed_loss()
         {
@@ -273,48 +273,41 @@ impl SeedRun<'_> {
             return Ok(());
         };
 
-        self.kill_all(&voters);
-        if self.names().count() == 1 {
-            // A node that is alone votes again once it is started.
-            for node in voters {
-                self.operate(NemesisOp::Restart(node));
-            }
-            return Ok(());
+        if self.names().count() > 1 && self.plan.config.seed.is_multiple_of(4) {
+            self.kill_all(&voters);
+            return self.remove_or_fail(&voters);
         }
-        self.remove_or_fail(&voters)
+        self.say(NemesisOp::ForceRepair.to_string());
+        let Err(error) = self.cluster.force_repair() else { return self.collect() };
+        self.accept_if_stranded("a forced repair", error)
     }
 
     fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
-        // No member with an intact log is left, or none that knows the ring. `guide membership`
-        // names both cases.
+        self.accept_if_stranded(&format!("the forced removal of {}", dead.join(" ")), error)
+    }
+
+    /// Accepts the `error` of a forced `command` only if no member runs, or none that knows the
+    /// ring. `guide membership` then advises to reopen the directory.
+    fn accept_if_stranded(&mut self, command: &str, error: Error) -> RunResult {
         let world = self.cluster.world_view();
-        let mut members = world.topology.record().survivors(&BTreeSet::new()).into_iter();
-        let has_intact_log = members
-            .any(|member| !world.hosts.is_down(member.id) && !world.hosts.has_lost_vote(member.id));
-        if self.has_lost_ring()
-            && (!has_intact_log || matches!(error, Error::ChangeForgotten { .. }))
+        let members = world.topology.record().survivors(&BTreeSet::new());
+        let are_all_down = members.iter().all(|member| world.hosts.is_down(member.id));
+        if self.has_lost_ring() && (are_all_down || matches!(error, Error::ChangeForgotten { .. }))
         {
             self.outcome.is_stranded = true;
             return Ok(());
         }
-        Err(Violation::new(
-            Invariant::Move4,
-            format!("the forced removal of {}", dead.join(" ")),
-            an_error(error),
-            "success",
-        ))
+        Err(Violation::new(Invariant::Move4, command, an_error(error), "success"))
     }
 
-    /// Returns true if injected damage has left no member that can vote and has the newest
+    /// Returns true if injected damage has left no member that runs and has the newest
     /// topology. An error alone proves nothing, because a broken command could always return it.
     fn has_lost_ring(&self) -> bool {
         let world = self.cluster.world_view();
         let lacks_ring = |node| match world.hosts.agent(node) {
-            Some(agent) if !world.hosts.has_lost_vote(node) => {
-                agent.election().committed().epoch() < world.topology.epoch()
-            }
-            _ => self.cluster.is_damaged(node) || world.is_given_up(node),
+            Some(agent) => agent.election().committed().epoch() < world.topology.epoch(),
+            None => self.cluster.is_damaged(node) || world.is_given_up(node),
         };
         let members = world.topology.record().survivors(&BTreeSet::new());
         world.hosts.ids().any(|node| self.cluster.is_damaged(*node))
@@ -383,12 +376,12 @@ impl SeedRun<'_> {
     /// REP-2: checks that a repair of equal replicas finds nothing.
     fn check_repair_is_idle(&mut self) -> RunResult {
         self.say(NemesisOp::Repair.to_string());
-        let may_drop = convergence::has_value_to_drop(&self.cluster.world_view());
+        let may_drop = convergence::values_to_drop(&self.cluster.world_view());
         let wrong = match self.cluster.repair() {
             Ok(report) if !report.left_out.is_empty() => {
                 format!("no answer from {}", report.left_out.join(" "))
             }
-            Ok(report) if report.pairs.is_empty() && (report.compared.dropped == 0 || may_drop) => {
+            Ok(report) if report.pairs.is_empty() && report.compared.dropped <= may_drop => {
                 return Ok(());
             }
             Ok(_) => "differences".to_owned(),

@@ -11,6 +11,7 @@ use kvsim_sim::cluster::view::WorldView;
 use super::SeedRun;
 use super::healing::POLL_INTERVAL;
 use crate::plan::NemesisOp;
+use crate::watcher::probes::Probe;
 
 impl SeedRun<'_> {
     /// Starts all commands before any of them reaches the leader. Returns the last error if none
@@ -44,6 +45,9 @@ impl SeedRun<'_> {
         let mut wrong = None;
         self.jobs.retain_mut(|(op, job)| {
             let Poll::Ready(result) = job.poll(&mut self.cluster) else { return true };
+            if let Ok(AdminResult::Reappointed { .. }) = result {
+                *self.outcome.probes.entry(Probe::ForcedRepair).or_default() += 1;
+            }
             if result.is_ok_and(|result| !is_result_of(op, &result)) {
                 wrong = Some(Violation::new(
                     Invariant::Move5,
@@ -74,7 +78,8 @@ fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
             // A forced removal may have ended a change that took some of its nodes out.
             removed == named || (*force && !removed.is_empty() && removed.is_subset(&named))
         }
-        (NemesisOp::Repair, AdminResult::Repaired(_))
+        (NemesisOp::Repair | NemesisOp::ForceRepair, AdminResult::Repaired(_))
+        | (NemesisOp::ForceRepair, AdminResult::Reappointed { .. })
         | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
         _ => false,
     }

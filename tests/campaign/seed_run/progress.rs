@@ -409,7 +409,9 @@ const LONGEST_FAULT: Duration = Duration::from_secs(3);
 /// An idle node logs the time once a second.
 const IDLE_BYTES_PER_SECOND: u64 = 45;
 const MAX_FAULT_REQUESTS: u64 = 300;
-const PUT_KEYS: u64 = 16;
+/// Every window puts the same keys through the same nodes, because with one replica a put costs far
+/// less if that replica coordinates it.
+const PUT_KEYS: u64 = WINDOW / 4;
 /// The name of the counter, or of the registers.
 const HOT_KEY: &str = "hotlast";
 /// A periodic repair may be running when a load begins. With the smallest pages, it takes a round

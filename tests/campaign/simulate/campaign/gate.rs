@@ -126,6 +126,11 @@ impl CoverageGate {
                 lacks.push(format!("{what}: {count} of {floor}"));
             }
         }
+        // Such a seed skips the checks of the healing, so a bug that strands clusters hides others.
+        let max_stranded = totals.seeds * MAX_STRANDED_PERCENT / 100;
+        if totals.stranded > max_stranded {
+            lacks.push(format!("seeds not healed: {}, of at most {max_stranded}", totals.stranded));
+        }
         let probes = totals.probes.len();
         let min_probes = (Probe::ALL.len() * percent).div_ceil(100);
         if probes < min_probes {
@@ -147,16 +152,24 @@ const SEEDS_PER_LOST_ZONE: u64 = 10;
 const SEEDS_PER_SWAP: u64 = 40;
 /// The situations that only the scripted openings reach often. A change of the node's timing could
 /// make a script miss its aim.
-const OPENING_PROBES: [Probe; 6] = [
+const OPENING_PROBES: [Probe; 12] = [
     Probe::OutdatedPreVote,
     Probe::RemovedBeforeRestart,
     Probe::RemovalMissed,
     Probe::PurgedByRecoveringOwner,
     Probe::HandedBack,
     Probe::RestoredAfterLoss,
+    Probe::ForcedAtFencing,
+    Probe::ForcedAtCopying,
+    Probe::ForcedAtReading,
+    Probe::ForcedAtRetiring,
+    Probe::KeptByHeir,
+    Probe::ForcedRepair,
 ];
 /// Each of [`OPENING_PROBES`] must be hit once in so many seeds.
 const SEEDS_PER_OPENING: u64 = 500;
+/// The share of the seeds that need not be healed: about twice that of a sound node.
+const MAX_STRANDED_PERCENT: u64 = 2;
 /// The share of the seeds that may have an unchecked history.
 pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 

@@ -61,7 +61,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     ];
     page.line(&work.join(", "));
     if totals.stranded > 0 {
-        let why = "no member with an intact log knew the ring";
+        let why = "no running member knew the ring";
         page.line(&format!("{} could not be healed: {why}", grouped(totals.stranded)));
     }
     if let Some(first) = campaign.first_undecided {

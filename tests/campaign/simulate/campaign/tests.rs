@@ -63,7 +63,7 @@ fn profile_selects_faults() {
     };
 
     let all = names(Profile::Default, 1..200);
-    assert_eq!(all.len(), 34, "{all:?}");
+    assert_eq!(all.len(), 35, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
     assert!(
         !names(Profile::Network, 1..100)
@@ -199,12 +199,12 @@ fn few_seeds_of_transactions_are_clean() {
 /// messages, terms, and virtual seconds. A node can get worse in all of these and violate no
 /// invariant. Find out why one has changed before you change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [7_081, 35_685, 175_473, 71, 481],
-    [9_142, 28_897, 103_717, 32, 251],
-    [5_541, 14_492, 95_217, 60, 266],
-    [7_274, 31_820, 110_820, 70, 549],
-    [8_875, 25_049, 109_775, 63, 280],
-    [5_976, 11_672, 116_459, 99, 269],
+    [7_012, 31_239, 152_181, 68, 487],
+    [9_142, 28_859, 104_252, 32, 253],
+    [5_548, 14_976, 93_030, 60, 252],
+    [7_500, 32_993, 95_385, 68, 558],
+    [8_877, 25_054, 109_682, 63, 280],
+    [5_973, 11_881, 115_674, 98, 266],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the
 /// counts a little.
@@ -269,6 +269,8 @@ fn all_profiles_run_clean() {
         Probe::PurgedByRecoveringOwner,
         Probe::HandedBack,
         Probe::RestoredAfterLoss,
+        Probe::ForcedAtFencing,
+        Probe::ForcedAtCopying,
     ];
     let wanted = Probe::ALL.into_iter().filter(|probe| !rare.contains(probe)).map(Probe::name);
     let unmet: Vec<_> = wanted.filter(|name| !met.contains(*name)).collect();
@@ -320,16 +322,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "d34f927a53bcccc2",
-    "3316dae4144933fc",
-    "349794222ae1a8da",
-    "42302f3add4d3999",
+    "ad4a9a8936810f5a",
+    "629de335100b639f",
+    "25b14251b62c7abb",
+    "e5d8753a47937b14",
     "4f041a3810de8836",
-    "e37ada80e2ebae92",
+    "88bd76b69647534b",
     "f9f89d9283cdb0d0",
-    "d3c8bffea3dc9d34",
-    "13a7e7ed02195f60",
-    "c9aa8b5619b43ca4",
+    "8c24d6cef9d42462",
+    "622ed7c9c7e80b2d",
+    "332b299827cda90f",
 ];
 
 #[test]
@@ -663,6 +665,6 @@ mod long {
             (ending, &summary["ok"], &summary["seeds"]),
             (CampaignStatus::BelowFloor, &false.into(), &2_000.into())
         );
-        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 15, "{summary}");
+        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 21, "{summary}");
     }
 }

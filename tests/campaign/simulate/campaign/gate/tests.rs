@@ -40,7 +40,8 @@ fn gate_names_each_missed_floor() {
         "judged commit of several keys: 3999 of 4000",
     ];
     assert_eq!(lacks[..3], counts);
-    assert!(lacks[3].contains("; never hit: torn tail recovered, "), "{lacks:?}");
+    let probes = lacks.last().unwrap();
+    assert!(probes.contains("; never hit: torn tail recovered, "), "{lacks:?}");
 
     let lacks = CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, without(1)));
     assert_eq!(lacks, [format!("probes: {} of {all}; never hit: torn tail recovered", all - 1)]);
@@ -68,4 +69,13 @@ fn leaderless_seed_may_lack_operations() {
     (totals.seeds, totals.stranded) = (2_000, 1);
     totals.probes.insert(Probe::JudgedCommit, 4_000);
     assert_eq!(CoverageGate::Ci.lacks(&totals), [""; 0]);
+}
+
+#[test]
+fn gate_limits_seeds_that_are_not_healed() {
+    let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
+    (totals.seeds, totals.stranded) = (2_000, 40);
+    assert_eq!(CoverageGate::Ci.lacks(&totals), [""; 0]);
+    totals.stranded += 1;
+    assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds not healed: 41, of at most 40"]);
 }
