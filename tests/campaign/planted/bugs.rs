@@ -135,6 +135,8 @@ bugs! {
     L106 "KV-3" "a forced removal does without a survivor that has the last copy of a quorum write"
     L107 "KV-2" "a restored node drops the versions above the floors that it has just confirmed"
     L108 "REP-3" "a read repairs no replica once a quorum has the newest version"
+    L109 "KV-1" "a leaver stops with the last copies of a range whose new owners are given up"
+    L110 "KV-1" "a change ends without a leaver or a joiner that is down with last copies"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

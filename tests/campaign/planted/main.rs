@@ -135,6 +135,8 @@ fn search(bug: Bug) -> Search {
         Bug::L105 => runs(Profile::Network, 200, 50),
         Bug::L106 => scene(scenarios::forced_removal_while_survivor_is_down),
         Bug::L107 => scene(scenarios::restore_after_damage),
+        Bug::L109 => runs(Profile::Membership, 100, 1_000),
+        Bug::L110 => scene(scenarios::forced_removal_while_leaver_is_down),
         Bug::L108 => runs(Profile::Network, 100, 4_000),
         Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
     }

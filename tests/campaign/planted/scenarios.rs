@@ -4,6 +4,7 @@
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
 use kvsim_campaign::watcher::Watch;
+use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, KeyChange, Level, Violation};
 use kvsim_sim::api::{
@@ -179,6 +180,9 @@ pub(crate) fn joiner_dies_with_last_copy(seed: u64) -> Vec<Violation> {
     drop(cluster.kill("node4"));
     cluster.heal(HealScope::Network);
     cluster.advance(LONGER_THAN_A_DEATH * 3);
+    // The abort waits for the joiner until it is named.
+    drop(cluster.force_remove_node("node4"));
+    cluster.advance(LONGER_THAN_A_DEATH);
     verdict(cluster)
 }
 
@@ -198,6 +202,32 @@ pub(crate) fn forced_removal_while_survivor_is_down(seed: u64) -> Vec<Violation>
     drop(cluster.restart(&stale));
     drop(cluster.force_remove_node(&dead));
     drop(cluster.get("key", &via(&stale)));
+    verdict(cluster)
+}
+
+/// L110: after the copy of a removal, only the leaver and one other replica get a write. Both die,
+/// and the other one is removed by force.
+pub(crate) fn forced_removal_while_leaver_is_down(seed: u64) -> Vec<Violation> {
+    let config = ClusterConfig { seed, nodes: 6, replicas: 5, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).expect("a valid cluster");
+    cluster.watch(true);
+    cluster.advance(LONGER_THAN_AN_ELECTION);
+    drop(cluster.start_remove_node("node6"));
+    while cluster.world_view().topology.stage() != Some(Stage::ReadBoth) && cluster.step() {}
+
+    let holders = vec!["node2", "node6"];
+    drop(cluster.partition(&[holders.clone(), vec!["node1", "node3", "node4", "node5"]]));
+    for key in 0..20 {
+        let one = RequestOptions { level: Some(Level::One), ..via("node6") };
+        drop(cluster.start_put(key.to_string(), "value", &one));
+    }
+    cluster.advance(Duration::SECOND);
+
+    for node in holders {
+        drop(cluster.kill(node));
+    }
+    cluster.heal(HealScope::Network);
+    drop(cluster.force_remove_node("node2"));
     verdict(cluster)
 }
 
