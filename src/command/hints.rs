@@ -399,11 +399,12 @@ impl<'a> Hints<'a> {
             StorageError::DiskFull { .. } => "free some space, then restart the node",
             StorageError::FlushFailed { .. } => "check the disk, then restart the node",
             StorageError::Damaged { .. } | StorageError::BadCompaction { .. } => {
-                "use `--recover prefix` to keep the intact part and restore the rest from the \
-                 other replicas"
+                "use `--recover prefix` to keep the intact part; the rest is lost unless other \
+                 replicas have it"
             }
             StorageError::MissingSegment { .. } => {
-                "put the file back, or get its data from the other replicas with `--recover prefix`"
+                "put the file back, or use `--recover prefix`, which loses its data unless other \
+                 replicas have it"
             }
             StorageError::FromCopy { .. } => {
                 "move that log out of the data directory, then put back the original, or rebuild \

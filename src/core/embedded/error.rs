@@ -247,8 +247,8 @@ fn hint(error: &ClusterError) -> String {
 fn storage_hint(error: &StorageError) -> String {
     let hint = match error {
         StorageError::Damaged { .. } | StorageError::BadCompaction { .. } => {
-            "use recover_prefix(true) to keep the intact part and restore the rest from the other \
-             servers"
+            "use recover_prefix(true) to keep the intact part; the rest is lost unless other \
+             servers have it"
         }
         StorageError::MissingSegment { .. } => {
             "put the files back, or restore the server from the others with recover_prefix(true)"
