@@ -1,15 +1,15 @@
 //! Opens a session on a simulated cluster, and prints the banner.
 
+mod turn;
+
 use std::io::ErrorKind;
-use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::directory::{LOCK, LockHolder, LockedDir};
-use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::storage::directory::{LockHolder, LockedDir};
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Duration, Level, Levels};
+use kvsim_core::types::{Level, Levels};
 use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Cluster, ClusterConfig, Purpose};
@@ -118,7 +118,15 @@ fn lock(
     if !may_create && is_missing_or_empty(path) {
         return Ok(None);
     }
-    let lock = if options.is_shell_command() { await_lock(path) } else { LockedDir::lock(path) };
+    let lock = if has_page {
+        LockedDir::lock_as(path, Some(LockHolder::Page))
+    } else if options.is_interactive() {
+        LockedDir::lock_as(path, Some(LockHolder::Prompt))
+    } else if options.is_shell_command() {
+        turn::await_lock(path)
+    } else {
+        LockedDir::lock(path)
+    };
     let lock = lock.map_err(|error| match error {
         StorageError::InUse { directory, pid: Some(pid) }
             if let Some(holder) = LockHolder::of(path) =>
@@ -127,45 +135,12 @@ fn lock(
         }
         error => Error::from(error).into(),
     })?;
-    if has_page {
-        lock.name_holder(LockHolder::Page);
-    } else if options.is_interactive() {
-        lock.name_holder(LockHolder::Prompt);
-    } else if options.is_shell_command() {
-        lock.name_holder(LockHolder::Call);
-    }
 
     let mut data_dir = DataDir::new(path, lock);
     if options.is_shell_command() {
         data_dir.purpose = if options.only_reads { Purpose::OneRead } else { Purpose::OneWrite };
     }
     Ok(Some(data_dir).filter(|data_dir| may_create || !data_dir.is_new()))
-}
-
-/// Waits for the lock on a data directory, for as long as it keeps changing hands.
-#[expect(clippy::disallowed_methods, reason = "only asking again can find out when a lock is free")]
-fn await_lock(path: &Path) -> Result<LockedDir, StorageError> {
-    // Each holder writes LOCK. Windows lets nobody else read it, but shows its time.
-    let last_taken = || path.join(LOCK).metadata().and_then(|file| file.modified()).ok();
-    let mut taken = last_taken();
-    let mut clock = MonotonicClock::start();
-    let mut pause = Duration::MILLISECOND;
-    loop {
-        let result = LockedDir::lock(path);
-        if mem::replace(&mut taken, last_taken()) != taken {
-            clock = MonotonicClock::start();
-        }
-        let timeout = || match LockHolder::of(path) {
-            Some(LockHolder::Call) => CALL_LOCK_WAIT,
-            _ => LOCK_WAIT,
-        };
-        if !matches!(result, Err(StorageError::InUse { .. })) || clock.elapsed() >= timeout() {
-            return result;
-        }
-        // Many waiters that ask all the time would slow the holder down.
-        pause = pause.times(2).min(MAX_LOCK_POLL);
-        std::thread::sleep(pause.into());
-    }
 }
 
 fn is_missing_or_empty(directory: &Path) -> bool {
@@ -289,11 +264,6 @@ fn suggestions(names: &[String]) -> String {
 }
 
 const MAX_NAMED_NODES: usize = 8;
-/// How long a call waits for one holder that may never let go.
-const LOCK_WAIT: Duration = Duration::from_secs(5);
-/// How long it waits for another call, which may load a large file, or may have been suspended.
-const CALL_LOCK_WAIT: Duration = Duration::from_secs(60);
-const MAX_LOCK_POLL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

@@ -159,6 +159,12 @@ impl LockedDir {
     /// E110 if another process has locked it, E103 if it holds a foreign file, E104 if an older
     /// kvsim wrote it, E120 or E122 if it cannot be created.
     pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
+        LockedDir::lock_as(path, None)
+    }
+
+    /// Like [`LockedDir::lock`], and tells the processes that find the directory locked which kind
+    /// of session has it.
+    pub fn lock_as(path: &Path, holder: Option<LockHolder>) -> Result<LockedDir, StorageError> {
         create_if_missing(path).map_err(|error| match error.kind() {
             ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
                 StorageError::Foreign { file: display_path(path) }
@@ -173,19 +179,12 @@ impl LockedDir {
         }
         refuse_old_formats(&disk, path)?;
 
-        let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
+        let lock = Some(Arc::new(DirLock::acquire(&disk, path, holder)?));
         // Recovery moves and removes files, so reject links first.
         check_files(&disk, path)?;
         rewrite::recover(&*disk)
             .map_err(|error| StorageError::creating(&display_path(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
-    }
-
-    /// Tells the processes that find the directory locked who has it.
-    pub fn name_holder(&self, holder: LockHolder) {
-        if let Some(lock) = &self.lock {
-            lock.name_holder(holder);
-        }
     }
 }
 

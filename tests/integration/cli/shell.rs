@@ -306,9 +306,7 @@ fn call_waits_longer_for_another_call_than_for_a_page() {
 
     let directory = after(&["put a 1"]);
     let hold = |holder| {
-        let lock = LockedDir::lock(&directory.path().join("kvsim-data")).expect("the lock");
-        lock.name_holder(holder);
-        lock
+        LockedDir::lock_as(&directory.path().join("kvsim-data"), Some(holder)).expect("the lock")
     };
     let page = hold(LockHolder::Page);
     assert!(shell(directory.path(), &["get", "a"]).1.contains("is in use by a page (process "));
@@ -318,6 +316,13 @@ fn call_waits_longer_for_another_call_than_for_a_page() {
     std::thread::scope(|scope| {
         scope.spawn(|| assert_eq!(read(&directory, "get a").0, "1\n"));
         std::thread::sleep(std::time::Duration::from_secs(7));
+
+        // A waiter may read the time of LOCK before a hand-over, and its lines afterwards.
+        let path = directory.path().join("kvsim-data/LOCK");
+        let lock = fs::File::options().write(true).open(path).expect("LOCK");
+        let taken = lock.metadata().and_then(|file| file.modified()).expect("its time");
+        lock.set_len(0).and_then(|()| lock.set_modified(taken)).expect("an empty LOCK");
+        std::thread::sleep(std::time::Duration::from_secs(1));
         drop(call);
     });
 }

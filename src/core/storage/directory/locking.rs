@@ -5,7 +5,7 @@
 //! itself is locked too, and Windows refuses to delete the file. The lock on the file is the one
 //! that other machines see on a network file system.
 //!
-//! On Windows a locked file cannot be read, so E110 cannot name the process there.
+//! On Windows a locked file cannot be read, so LOCK names neither its process nor its holder there.
 
 use std::fs::{File, TryLockError};
 use std::io::Write;
@@ -48,9 +48,13 @@ pub(super) struct DirLock {
 }
 
 impl DirLock {
-    /// Takes the lock and writes this process's id into LOCK, for the error message of the next
-    /// process.
-    pub(super) fn acquire(disk: &RealDisk, path: &Path) -> Result<DirLock, StorageError> {
+    /// Takes the lock, and writes this process's id and the `holder` into LOCK, each on a line.
+    /// They tell other processes how long to wait, and whom to name in their error.
+    pub(super) fn acquire(
+        disk: &RealDisk,
+        path: &Path,
+        holder: Option<LockHolder>,
+    ) -> Result<DirLock, StorageError> {
         let lock_error = |error| StorageError::creating(&display_path(&path.join(LOCK)), &error);
         let in_use = || {
             let text = read_text(disk, LOCK, MAX_LOCK_BYTES).unwrap_or_default();
@@ -80,19 +84,17 @@ impl DirLock {
             Err(TryLockError::Error(error)) => return Err(lock_error(error)),
         }
 
-        let pid = format!("{}\n", std::process::id());
-        let result = file.set_len(0).and_then(|()| file.write_all(pid.as_bytes()));
+        let mut text = format!("{}\n", std::process::id());
+        if let Some(holder) = holder {
+            text += &format!("{}\n", holder.name());
+        }
+        // One write replaces the old lines. A waiter would find nobody in a file that was emptied
+        // first.
+        let result = file.write_all(text.as_bytes()).and_then(|()| file.set_len(text.len() as u64));
         // Pushed before the error is returned, so that dropping `lock` unlocks the file explicitly.
         lock.files.push(file);
         result.map_err(lock_error)?;
         Ok(lock)
-    }
-
-    /// Adds the `holder` to LOCK, on the line after the process's id.
-    pub(super) fn name_holder(&self, holder: LockHolder) {
-        let mut file = self.files.last().expect("LOCK is the last file");
-        // Only the wording of another process's error depends on it.
-        let _ = writeln!(file, "{}", holder.name());
     }
 }
 

@@ -131,6 +131,24 @@ fn stale_lock_file_is_ignored() {
     );
 }
 
+/// Other processes judge by LOCK how long to wait, at any moment.
+#[cfg(unix)]
+#[test]
+fn lock_names_a_call_throughout_a_hand_over() {
+    let root = tempfile::tempdir().unwrap();
+    let take_turn = || drop(LockedDir::lock_as(root.path(), Some(LockHolder::Call)).unwrap());
+    take_turn();
+    std::thread::scope(|scope| {
+        let calls = scope.spawn(|| (0..500).for_each(|_| take_turn()));
+        while !calls.is_finished() {
+            assert_eq!(LockHolder::of(root.path()), Some(LockHolder::Call));
+        }
+    });
+
+    let _script = LockedDir::lock(root.path()).unwrap();
+    assert_eq!(LockHolder::of(root.path()), None);
+}
+
 #[test]
 fn clock_kind_mismatch_is_refused() {
     let root = tempfile::tempdir().unwrap();
