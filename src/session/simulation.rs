@@ -32,6 +32,7 @@ use kvsim_core::ring::Member;
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::recording::{Pulse, RecordedEvent, Recording};
+use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{Backend, Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
@@ -48,7 +49,7 @@ use super::progress::{Progress, Report};
 use super::save::{Drawing, SaveTarget, SessionExport};
 use super::{CtrlC, Session};
 use crate::command::grammar::{BulkCommand, JournalCommand, SimulatorCommand};
-use crate::command::numbers::duration_literal;
+use crate::command::numbers::{counted, duration_literal};
 use crate::command::settings::{self, Overrides};
 use crate::command::{
     self, Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
@@ -259,13 +260,7 @@ impl Session for Simulation {
         if !self.is_usable() {
             return;
         }
-        // The report is due even if Ctrl-C has ended the session. A further Ctrl-C ends this wait.
-        let was_interrupted = self.interrupt.is_set();
-        self.interrupt.set(false);
-        self.player.cluster.stop_clients();
-        if was_interrupted {
-            self.interrupt.set(true);
-        }
+        self.despite_interrupt(Cluster::stop_clients);
         self.player.report_ended();
     }
 
@@ -519,10 +514,28 @@ impl Simulation {
         self.directory.as_ref().is_none_or(|directory| directory.check_usable().is_ok())
     }
 
-    /// Lets a persistent cluster finish its in-flight work, and reports the outcome.
+    /// Runs `work` even if Ctrl-C has ended the session. A further Ctrl-C stops it.
+    fn despite_interrupt<T>(&mut self, work: impl FnOnce(&mut Cluster) -> T) -> T {
+        let was_interrupted = self.interrupt.is_set();
+        self.interrupt.set(false);
+        let result = work(&mut self.player.cluster);
+        if was_interrupted {
+            self.interrupt.set(true);
+        }
+        result
+    }
+
+    /// Deletes the keys of the clients from a persistent cluster, lets it finish its in-flight
+    /// work, and reports the outcome. Nothing may be saved or checked afterwards.
     pub fn shut_down(&mut self) -> Result<(), CommandError> {
         let Some(directory) = &self.directory else { return Ok(()) };
         directory.check_usable()?;
+        // What is left goes at the end of the next session with clients.
+        if let Ok(deleted @ 1..) = self.despite_interrupt(Cluster::delete_client_keys) {
+            let keys = counted(deleted, "key");
+            self.note(format!("deleted {keys} under '{KEY_PREFIX}', the prefix of `clients`"));
+        }
+
         let result = self.player.cluster.shut_down();
         self.player.report_ended();
 

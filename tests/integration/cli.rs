@@ -22,6 +22,7 @@ mod homework;
 mod interrupt;
 mod json;
 mod kill;
+mod leftovers;
 mod lessons;
 mod measures;
 mod mechanisms;

@@ -509,6 +509,25 @@ pub(crate) fn client_key(number: u64) -> String {
     format!("{KEY_PREFIX}{number}")
 }
 
+/// Returns true if clients could have chosen this name. Other keys under [`KEY_PREFIX`] are a
+/// user's.
+pub(crate) fn is_named_by_clients(key: &[u8]) -> bool {
+    let Some(Ok(name)) = key.strip_prefix(KEY_PREFIX.as_bytes()).map(str::from_utf8) else {
+        return false;
+    };
+    // Clients write no sign and no leading zero.
+    let number = |text: &str| text.parse::<u64>().ok().filter(|number| number.to_string() == text);
+    let is_pair = |text: &str| {
+        text.split_once('.').is_some_and(|(run, nth)| number(run).and(number(nth)).is_some())
+    };
+    match name.split_once(':') {
+        None => number(name).is_some(),
+        Some(("counter", rest)) => is_pair(rest) || number(rest).is_some_and(|nth| nth < COUNTERS),
+        Some(("once", rest)) => is_pair(rest),
+        Some(_) => false,
+    }
+}
+
 /// Returns the value of a key that is preloaded at `now`. No client writes the same value, because
 /// clients number their writes from 1.
 pub(crate) fn preloaded_value(now: Time, size: usize) -> Value {

@@ -1,20 +1,24 @@
-//! Starts simulated clients, after writing the missing keys that they will read.
+//! Writes the missing keys that simulated clients will read, starts the clients, and deletes their
+//! keys at the end of a session.
 //!
 //! This *preload* consists of ordinary puts, so nodes and checkers need not know about it. It ends
 //! before the clients start, and should take little virtual time. So its puts bypass the queues of
 //! busy nodes and are not dropped, and a key is skipped if too few of its replicas can be reached.
+//! The same holds for the deletes, which also get a fast network.
 //!
 //! The puts do keep the network's latency, because coordinators learn the usual latency from their
 //! requests. After a faster preload, they would mistake the real latency for queueing.
 //!
-//! Tests: `tests/integration/cluster/client_keys.rs`.
+//! Tests: `tests/integration/cluster/client_keys.rs`, `tests/integration/cli/leftovers.rs`.
 
+use std::slice::Chunks;
 use std::task::Poll;
 
-use kvsim_core::types::{Key, Level, NodeId};
+use kvsim_core::types::{Key, Level, NodeId, Time};
 
 use super::{Cluster, Trace, WorkloadState};
-use crate::api::workload::preloaded_value;
+use crate::api::latency::Latency;
+use crate::api::workload::{is_named_by_clients, preloaded_value};
 use crate::api::{ClientsOptions, Error, KeyAction, Preload, RequestOptions, StorageError};
 use crate::world::World;
 
@@ -45,50 +49,81 @@ impl Cluster {
             return Err(StorageError::Interrupted.into());
         }
 
-        let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
-
-        // The world recognizes the preload's puts by their range of operation ids.
-        let first = self.world.clients.next_operation;
-        self.world.clients.preload = first..first;
+        self.workload.has_run = true;
         let started = self.world.now;
-        let mut preloaded = 0;
-        for batch in keys.to_preload.chunks(batch_keys) {
-            if self.is_interrupted() {
-                return Err(StorageError::Interrupted.into());
-            }
-            let began = self.world.now;
-            preloaded += self.preload(batch, &options);
-            // On a network this slow, every further batch would wait for a timeout too.
-            if self.world.now.since(began) >= self.world.config.timeout {
-                break;
-            }
-        }
+        let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
+        let level = options.level.unwrap_or(self.world.config.levels.write);
+        let put = |now| KeyAction::Put(preloaded_value(now, options.value_size));
+        let preloaded = self.write_batches(keys.to_preload.chunks(batch_keys), level, put)?;
 
         self.workload.start(&mut self.world, &mut self.observers, options, keys, preloaded);
         Ok(Preload { keys: preloaded, took: self.world.now.since(started) })
     }
 
-    /// Writes `keys` concurrently, and returns how many puts were acknowledged.
-    fn preload(&mut self, keys: &[String], options: &ClientsOptions) -> u64 {
-        let value = preloaded_value(self.world.now, options.value_size);
-        let level = options.level.unwrap_or(self.world.config.levels.write);
+    /// If clients have run, deletes the keys that are named as they name theirs, also those of
+    /// earlier sessions. Returns their number. Keys without a quorum stay. Only
+    /// [`Cluster::shut_down`] may follow.
+    ///
+    /// # Errors
+    /// An interrupt, after which some keys may have been deleted.
+    #[doc(hidden)]
+    pub fn delete_client_keys(&mut self) -> Result<u64, Error> {
+        if !self.workload.has_run {
+            return Ok(0);
+        }
+        let stored = self.world.stored_keys_where(|key| is_named_by_clients(key.bytes()));
+        let mut keys: Vec<&[u8]> = stored.keys.iter().map(Key::bytes).collect();
+        // The scan has no defined order, and the same seed must give the same run.
+        keys.sort_unstable();
+        // On a slow network the deletes would time out, or use up the TTLs of the user's keys.
+        self.world.network.set_latency(Some(Latency::Constant { ms: DELETE_LATENCY_MS }));
+        self.write_batches(keys.chunks(BATCH_KEYS), Level::Quorum, |_| KeyAction::Delete)
+    }
 
-        // Observers see a put as it starts, and must already find its id in the preload's range. So
-        // leave the range unbounded until all puts have started.
+    /// Writes one batch of keys after the other, with the `action` for the time at which the batch
+    /// starts. Returns how many writes were acknowledged.
+    fn write_batches(
+        &mut self,
+        batches: Chunks<'_, impl AsRef<[u8]>>,
+        level: Level,
+        action: impl Fn(Time) -> KeyAction,
+    ) -> Result<u64, Error> {
+        // The world recognizes these writes by their range of operation ids.
+        let first = self.world.clients.next_operation;
+        self.world.clients.preload = first..first;
+        let mut acknowledged = 0;
+        for batch in batches {
+            if self.is_interrupted() {
+                return Err(StorageError::Interrupted.into());
+            }
+            let began = self.world.now;
+            acknowledged += self.write_batch(batch, level, &action(began));
+            // On a network this slow, every further batch would wait for a timeout too.
+            if self.world.now.since(began) >= self.world.config.timeout {
+                break;
+            }
+        }
+        Ok(acknowledged)
+    }
+
+    /// Writes `keys` concurrently, and returns how many writes were acknowledged.
+    fn write_batch(&mut self, keys: &[impl AsRef<[u8]>], level: Level, action: &KeyAction) -> u64 {
+        // Observers see a write as it starts, and must already find its id in the preload's range.
+        // So leave the range unbounded until all writes have started.
         self.world.clients.preload.end = u64::MAX;
-        let mut puts = Vec::new();
+        let mut writes = Vec::new();
         for key in keys {
-            if let Ok(key) = Key::new(key.as_bytes())
+            if let Ok(key) = Key::new(key)
                 && let Some(route) = choose_route(&self.world, &key, level)
-                && let Ok(id) = self.start_recorded(key, KeyAction::Put(value.clone()), &route)
+                && let Ok(id) = self.start_recorded(key, action.clone(), &route)
             {
-                puts.push(id);
+                writes.push(id);
             }
         }
         self.world.clients.preload.end = self.world.clients.next_operation;
 
         let mut acknowledged = 0;
-        for id in puts {
+        for id in writes {
             let reply = self.run_until(|cluster| match cluster.clients().poll(id) {
                 Some(reply) => Poll::Ready(reply),
                 None => Poll::Pending,
@@ -101,8 +136,8 @@ impl Cluster {
     }
 }
 
-/// Chooses the coordinator and the consistency level of a put. Returns `None` if no replica reaches
-/// enough others for `min_level`.
+/// Chooses the coordinator and the consistency level of a write. Returns `None` if no replica
+/// reaches enough others for `min_level`.
 fn choose_route(world: &World, key: &Key, min_level: Level) -> Option<RequestOptions> {
     let replicas = world.topology.replicas(key.token()).as_slice();
     let needed = min_level.need(replicas.len());
@@ -149,7 +184,9 @@ fn can_write(world: &World, node: NodeId) -> bool {
     world.is_responsive(node) && world.hosts.is_readable(node)
 }
 
-/// The puts in flight at once. It is well below [`MAX_IN_FLIGHT`](super::MAX_IN_FLIGHT).
+/// The writes in flight at once. It is well below [`MAX_IN_FLIGHT`](super::MAX_IN_FLIGHT).
 const BATCH_KEYS: usize = 1_000;
 /// Bounds the memory for staged WAL records if values are large.
 const BATCH_BYTES: usize = 16 << 20;
+/// The latency of messages once the deletes have begun.
+const DELETE_LATENCY_MS: f64 = 0.01;

@@ -69,6 +69,8 @@ pub struct WorkloadState {
     ended: Option<ClientsReport>,
     /// The last sample of that run, until it is taken.
     last_sample: Option<ClientsSample>,
+    /// True once clients may have written a key, even if only in a preload that was stopped.
+    pub(super) has_run: bool,
     /// The number of runs so far.
     runs: u64,
     /// The whole of the last run, once it has ended.

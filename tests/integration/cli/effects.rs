@@ -97,7 +97,8 @@ fn exit_finishes_a_join() {
 
 #[test]
 fn reopening_names_client_keys_separately() {
-    let commands = "put apple red; clients 1 --keys 20 --for 10ms; advance 1s";
+    // Without a quorum, the exit cannot delete them.
+    let commands = "put apple red; clients 1 --keys 20 --for 10ms; advance 1s; kill all";
     let said = ["restored with 1 key plus 20 client keys from d"];
     assert_sessions(&[], [(commands, &[]), ("clock", &said)]);
 }

@@ -290,3 +290,39 @@ fn probes_are_never_overwritten() {
         1.0 / 16.0,
     );
 }
+
+#[test]
+fn names_of_clients_are_recognised_exactly() {
+    let presets = Preset::ALL.map(|preset| ClientsOptions { preset: Some(preset), ..open_loop() });
+    let probes = ClientsOptions { has_probes: true, ..open_loop() };
+    for options in presets.into_iter().chain([probes]) {
+        let mut workload = Workload::new(ClientsOptions { reads: 0.0, ..options }, Time(1_500));
+        let rng = &mut Rng::from_seed(1);
+        for _ in 0..200 {
+            let request = workload.begin(Duration::ZERO, rng);
+            let (key, _) = workload.attempt(&request);
+            assert!(is_named_by_clients(key.as_bytes()), "{key}");
+        }
+    }
+
+    for name in [
+        "",
+        "mine",
+        "007",
+        "+7",
+        "-7",
+        "7 ",
+        "7.1",
+        "7:1",
+        "counter:",
+        "counter:8",
+        "counter:a.1",
+        "counter:1.2.3",
+        "once:1",
+        "twice:1.2",
+        "18446744073709551616",
+    ] {
+        assert!(!is_named_by_clients(format!("{KEY_PREFIX}{name}").as_bytes()), "{name}");
+    }
+    assert!(!is_named_by_clients(b"7"));
+}
