@@ -1,11 +1,12 @@
 //! Bulk commands: `fill N`, `load FILE` and `dump FILE`. Each file format has its own module.
 //!
-//! `fill` and `load` keep many puts in flight through a [`PutWindow`]. `dump` lists the keys, then
+//! `fill` and `load` keep many puts in flight through a [`window`]. `dump` lists the keys, then
 //! reads them in batches. A file with no [`FileFormat`] (`None`) has kvsim's native format,
 //! [`lines`].
 
 mod columns;
 mod delimiter;
+mod fill;
 mod input;
 mod json_lines;
 mod lines;
@@ -23,67 +24,22 @@ use kvsim_core::types::prose::list;
 use kvsim_core::types::{CacheMode, Level};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{
-    Backend, Error, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned,
-    is_client_key,
+    Backend, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned, is_client_key,
 };
 
+pub(super) use self::fill::fill;
 pub(super) use self::load::Load;
 pub(crate) use self::load::read_ahead;
 pub(super) use self::trace::read_trace;
-use self::window::{FailedPut, MAX_BYTES, PutWindow};
+use self::window::MAX_BYTES;
 use super::error::CommandError;
 use super::grammar::FileFormat;
 use super::numbers::counted;
 use super::response::{DumpSize, Milestone, ProgressFn, Response};
-use super::{CommandBackend, decoding, escape, files, formula, paths};
+use super::{decoding, escape, files, formula, paths};
 
 /// Keys between progress reports. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
-/// The key limit for `fill`, because all keys are held in memory.
-const MAX_FILL: usize = 1_000_000;
-
-/// Puts `key1` = `value1` and so on, in order. Stops at the first key that cannot be put.
-pub(super) fn fill(
-    backend: &mut dyn CommandBackend,
-    keys: usize,
-    options: &RequestOptions,
-    progress: ProgressFn<'_>,
-) -> Result<Response, CommandError> {
-    if !(1..=MAX_FILL).contains(&keys) {
-        return Err(Error::Setting {
-            setting: "the number of keys",
-            given: keys,
-            least: 1,
-            most: MAX_FILL,
-        }
-        .into());
-    }
-
-    let keys = keys as u64;
-    let put_error =
-        |FailedPut { number, last_sent, cause }| CommandError::Fill { number, last_sent, cause };
-    let mut puts = PutWindow::default();
-    for number in 1..=keys {
-        if backend.must_stop() {
-            break;
-        }
-        let key = format!("key{number}");
-        let value = format!("value{number}");
-        puts.put(backend, number, key.as_bytes(), value.as_bytes(), options).map_err(put_error)?;
-        if number.is_multiple_of(KEYS_PER_REPORT) {
-            progress(Milestone::Filled(number, keys));
-        }
-    }
-
-    puts.finish(backend).map_err(put_error)?;
-    if puts.acknowledged < keys {
-        return Err(CommandError::stopped(
-            "fill",
-            format!(" after {}", counted(puts.acknowledged, "key")),
-        ));
-    }
-    Ok(Response::Filled { keys, took: puts.took, prefix: String::new() })
-}
 
 /// Formats one key for a dump, and counts its `guarded` cells. An error names the part that the
 /// format cannot represent.

@@ -283,7 +283,9 @@ fn access_in_bulk(
             let load = bulk::Load { path: &path, layout: &layout, options: &options, overwrites };
             load.run(backend, open_input, progress).map(Response::Loaded)
         }
-        BulkCommand::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
+        BulkCommand::Fill { keys, options, overwrites } => {
+            bulk::fill(backend, keys, overwrites, &options, progress)
+        }
         BulkCommand::Dump { path, format, options } => {
             bulk::dump(backend, &path, format, &options, progress)
         }

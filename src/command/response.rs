@@ -85,9 +85,12 @@ pub enum Response {
     /// `del` with several keys
     #[serde(skip)]
     DeleteMany(Vec<KeyResult<WriteReport>>),
-    /// `fill`, with its total duration and key prefix
+    /// `fill`: the keys that it has written and those that it has kept, its total duration, and the
+    /// keys' prefix
     Filled {
         keys: u64,
+        #[serde(skip_serializing_if = "is_zero")]
+        kept: u64,
         #[serde(rename = "virtual_us")]
         took: Duration,
         #[serde(skip)]
@@ -623,6 +626,10 @@ impl Comparison {
     }
 }
 
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 /// A callback that a long command calls periodically.
 pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone);
 
@@ -641,7 +648,7 @@ pub enum Milestone {
     Percent(u8),
     /// The finished runs of a sweep, and the total.
     Ran(u64, u64),
-    /// The keys that `check` has read back or `load` has compared, and the total.
+    /// The keys that `check` has read back or `load` or `fill` has compared, and the total.
     Checked(u64, u64),
     /// The virtual time that `advance` or `goto` has covered, and the total.
     Advanced(Duration, Duration),

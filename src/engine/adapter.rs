@@ -133,6 +133,36 @@ pub trait Client: Send {
     /// because `load` must stop at that key.
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults;
 
+    /// Returns the keys of `rows` that have another value on `node`. A key that the node cannot
+    /// read has none. There is at least one row, and at most a batch.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    fn conflicts(&mut self, node: &Endpoint, rows: &[(Key, Value)]) -> Result<Vec<Key>, Error> {
+        let get = |key| Request {
+            via: Some(node.clone()),
+            cache: CacheMode::Peek,
+            ..Request::new(key, &KeyAction::Get, Level::One)
+        };
+        let gets: Vec<_> = rows.iter().map(|(key, _)| get(key)).collect();
+        let results = self.call_batch(&gets);
+        let mut has_answered = results.iter().any(Option::is_some);
+
+        let mut conflicts = Vec::new();
+        for (((key, value), get), result) in rows.iter().zip(&gets).zip(results) {
+            let stored = match result.unwrap_or_else(|| self.call(get)) {
+                Ok(report) => report.into_read().value,
+                Err(_) if has_answered => continue,
+                Err(error) => return Err(error),
+            };
+            has_answered = true;
+            if stored.is_some_and(|stored| stored != *value) {
+                conflicts.push(key.clone());
+            }
+        }
+        Ok(conflicts)
+    }
+
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters,
     /// digits and colons.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;

@@ -15,6 +15,7 @@
 
 mod backend;
 mod batch;
+mod conflicts;
 mod connect;
 mod own_nodes;
 mod shards;

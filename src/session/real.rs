@@ -9,8 +9,10 @@
 mod demand;
 mod reports;
 
+use std::collections::BTreeSet;
+
 pub use self::reports::{EngineRun, comparison, opening, removed_keys};
-use kvsim_core::types::Duration;
+use kvsim_core::types::{Duration, Key, Value};
 use kvsim_sim::api::{
     Backend, ClientsOptions, ClientsReport, Error, ErrorCode, KeyCount, Load, Servers,
 };
@@ -122,6 +124,10 @@ impl CommandBackend for EngineCluster {
     fn node_names(&self) -> Vec<String> {
         self.addresses().into_iter().map(|(name, _)| name).collect()
     }
+
+    fn conflicts(&mut self, rows: &mut dyn Iterator<Item = (Key, Value)>) -> BTreeSet<Key> {
+        self.find_conflicts(rows)
+    }
 }
 
 /// Executes a command on a real engine. If Ctrl-C has interrupted it, its error usually becomes
@@ -226,8 +232,8 @@ fn run_plain(
 
     // Add what only this engine knows.
     match response? {
-        Response::Filled { keys, took, .. } => {
-            Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() })
+        Response::Filled { keys, kept, took, .. } => {
+            Ok(Response::Filled { keys, kept, took, prefix: cluster.prefix.clone() })
         }
         Response::Loaded(load) if load.ttls > 0 && cluster.kind == EngineKind::Etcd => {
             let note = "etcd keeps a TTL as a lease, so it is rounded up to whole seconds, and an \

@@ -12,6 +12,7 @@ mod cleanup;
 mod connect;
 mod dump;
 mod failover;
+mod fill;
 mod hints;
 mod load;
 mod requests;

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::input::Input;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
 use super::*;
+use crate::command::CommandBackend;
 use crate::command::execute::{get, put};
 use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
@@ -430,7 +431,7 @@ fn dump_refuses_a_misleading_extension() {
 fn filled(keys: usize, options: &RequestOptions) -> Cluster {
     let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
     let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
-    fill(&mut cluster, keys, options, &mut |_| {}).unwrap();
+    fill(&mut cluster, keys, false, options, &mut |_| {}).unwrap();
     cluster
 }
 

@@ -60,8 +60,8 @@ pub enum DataCommand {
 /// transaction.
 #[derive(Clone, Debug)]
 pub enum BulkCommand {
-    /// `fill N`
-    Fill { keys: usize, options: RequestOptions },
+    /// `fill N [--overwrite]`. A key with a different value is kept unless `overwrites` is set.
+    Fill { keys: usize, options: RequestOptions, overwrites: bool },
     /// `load FILE [--overwrite]`. A different value refuses the file unless `overwrites` is set.
     Load { path: PathBuf, layout: FileLayout, options: RequestOptions, overwrites: bool },
     /// `dump FILE`

@@ -100,6 +100,8 @@ const DELIMITER: Flag = option(
     required("CHAR", ArgKind::Delimiter),
     "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: what fits the first rows)",
 );
+pub(super) const OVERWRITE: Flag =
+    switch("--overwrite", "also replaces the values of existing keys");
 const NO_HEADER: Flag =
     switch("--no-header", "the first row is data too, and the columns are 1, 2 and so on");
 
@@ -118,7 +120,7 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
          JSON, or the field 'value')",
     ),
     NO_HEADER,
-    switch("--overwrite", "also replaces the values of existing keys"),
+    OVERWRITE,
     CONSISTENCY,
     VIA,
 ];

@@ -20,8 +20,8 @@ use super::flags::{
     AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE,
     FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, KILL_FLAGS, LEVEL, LOAD_FLAGS,
     NAMED_NODE, NEW_NODE, NODE, NODES, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE,
-    PERCENT, RING_CHANGE, SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT,
-    ZONE, option, optional, required, switch,
+    OVERWRITE, PERCENT, RING_CHANGE, SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA,
+    WEIGHT, ZONE, option, optional, required, switch,
 };
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, ConsoleCommand, DataCommand, FaultCommand, Flag,
@@ -142,16 +142,17 @@ pub static SPECS: &[Spec] = &[
     command(Data, "fill", Need::Data, Writes, &[required("N", ArgKind::Count)])
         .brief("write N keys, to have data to look at")
         .see_also(&["load FILE"])
-        .flags(&[CONSISTENCY, VIA])
+        .flags(&[OVERWRITE, CONSISTENCY, VIA])
         .summary(
             "Writes the keys key1 to keyN with the values value1 to valueN. N is at most \
-             1,000,000.",
+             1,000,000. A key that has another value keeps it.",
         )
         .example("fill 1000")
         .build(|args| {
             Ok(Command::Bulk(BulkCommand::Fill {
                 keys: args.value(count)?,
                 options: args.request(),
+                overwrites: args.has("--overwrite"),
             }))
         }),
     command(Data, "exists", Need::Data, Reads, &[KEY])

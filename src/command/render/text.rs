@@ -133,7 +133,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         Response::DeleteMany(results) => deleted_keys(out, results),
         Response::Loaded(load) => loaded(out, load),
-        Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
+        Response::Filled { keys, kept, took, prefix } => filled(out, *keys, *kept, *took, prefix),
         Response::Where { key, placement, verbose } => {
             ring::placement(out, key, placement, *verbose)
         }
@@ -543,10 +543,23 @@ fn key_results<T>(
     (keys, took)
 }
 
-fn filled(out: &mut TextWriter, keys: u64, took: Duration, prefix: &str) {
-    let last = if keys > 1 { format!(" to {prefix}key{keys}") } else { String::new() };
-    let keys = counted(keys, "key");
-    out.line(&format!("Wrote {keys} ({prefix}key1{last}). {}", acknowledged(took)));
+fn filled(out: &mut TextWriter, written: u64, kept: u64, took: Duration, prefix: &str) {
+    let total = written + kept;
+    let last = if total > 1 { format!(" to {prefix}key{total}") } else { String::new() };
+    let part = if kept > 0 { format!("{} of ", grouped(written)) } else { String::new() };
+    let mut line = format!("Wrote {part}{} ({prefix}key1{last}).", counted(total, "key"));
+    if written > 0 {
+        line += &format!(" {}", acknowledged(took));
+    }
+    out.line(&line);
+
+    if kept > 0 {
+        let (verb, values) = if kept == 1 { ("has", "it") } else { ("have", "them") };
+        let kept = counted(kept, "key");
+        out.line(&format!(
+            "Kept {kept} that {verb} another value. `--overwrite` replaces {values}."
+        ));
+    }
 }
 
 fn loaded(out: &mut TextWriter, load: &LoadReport) {

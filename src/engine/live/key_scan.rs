@@ -98,6 +98,12 @@ impl LiveClient {
         }
     }
 
+    /// Returns the keys that may have a value on the node called `name`.
+    pub(crate) fn keys_with_values(&mut self, name: &str) -> Result<BTreeSet<Key>, Error> {
+        let (merged, _) = self.list(&self.select(Some(name))?)?;
+        Ok(merged.keys.into_iter().chain(merged.with_intents).collect())
+    }
+
     /// Lists the keys of `nodes`. Also returns the nodes whose listings are complete, and fails if
     /// there are none.
     ///

@@ -19,7 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kvsim_core::types::{Condition, Duration, KeyChange, Level, Unchanged, Value, Version};
+use kvsim_core::types::{
+    CacheMode, Condition, Duration, Key, KeyChange, Level, Unchanged, Value, Version,
+};
 use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use redis_protocol::redis_keyslot;
 
@@ -212,6 +214,27 @@ impl Client for ValkeyClient {
 
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
         batch::call(self, requests)
+    }
+
+    /// A list, a hash or the like is another value too, although `get` cannot read it.
+    fn conflicts(&mut self, node: &Endpoint, rows: &[(Key, Value)]) -> Result<Vec<Key>, Error> {
+        let gets: Vec<_> = rows.iter().map(|(key, _)| [b"GET", key.bytes()]).collect();
+        let mut replies = Vec::new();
+        self.with_connection(node, |connection| {
+            let is_write = false;
+            // Without this, a replica redirects every read to its primary.
+            connection.send(&["READONLY"], is_write)?;
+            connection.set_cache_mode(CacheMode::Peek)?;
+            connection.pipeline(&gets, is_write, &mut replies)
+        })?;
+
+        let differs = |value: &[u8], reply: &Reply| match reply {
+            Reply::Error(why) => Rejection::parse(why) == Rejection::WrongType,
+            reply => bulk(reply).is_some_and(|stored| stored != value),
+        };
+        let conflicts =
+            rows.iter().zip(&replies).filter(|((_, value), reply)| differs(value, reply));
+        Ok(conflicts.map(|((key, _), _)| key.clone()).collect())
     }
 
     /// Lists only string keys, because `get` cannot read other types. Without a prefix, it counts

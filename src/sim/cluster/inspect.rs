@@ -100,6 +100,11 @@ impl<'a> Inspector<'a> {
         self.world.newest_value(key, level.unwrap_or(self.world.config.levels.read))
     }
 
+    /// Returns true if a replica that is up has a value for `key`, other than `value`.
+    pub fn has_other_value(&self, key: &Key, value: &[u8]) -> bool {
+        self.world.has_other_value(key, value)
+    }
+
     /// Returns `key` for a file that may be shared: a stand-in, unless the
     /// recorded session has written or named it.
     pub fn shareable_key(&self, key: &Key) -> Key {

@@ -254,16 +254,29 @@ impl World {
             return None;
         }
 
-        let cleared_before = self.topology.record().cleared_before;
-        let Some(entry) = newest.filter(|entry| entry.version > cleared_before) else {
-            return Some(None);
-        };
+        Some(newest.and_then(|entry| self.visible_value(entry)))
+    }
+
+    /// Returns true if a replica that is up has a value for `key`, other than `value`.
+    pub(crate) fn has_other_value(&self, key: &Key, value: &[u8]) -> bool {
+        self.topology.replicas(key.token()).as_slice().iter().any(|&id| {
+            let entry = self.hosts.store(id).and_then(|store| store.peek(key).ok()?);
+            let stored = entry.and_then(|entry| self.visible_value(entry));
+            stored.is_some_and(|(stored, _)| *stored != *value)
+        })
+    }
+
+    /// Returns the value that a read of `entry` would give, and true if that has a TTL.
+    fn visible_value(&self, entry: Entry) -> Option<(Value, bool)> {
+        if entry.version <= self.topology.record().cleared_before {
+            return None;
+        }
         let (value, expires) = match self.committed_intent(&entry) {
             Some(intent) => (intent.value.clone(), intent.expires),
             None => (entry.value, entry.expires),
         };
         let has_expired = expires.is_some_and(|at| at <= self.now);
-        Some(value.filter(|_| !has_expired).map(|value| (value, expires.is_some())))
+        value.filter(|_| !has_expired).map(|value| (value, expires.is_some()))
     }
 
     /// Returns the value of `key` on one node, or `Some(None)` if it has no visible value there.

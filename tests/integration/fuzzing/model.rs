@@ -32,7 +32,7 @@ pub fn judge(bytes: &[u8]) {
         match supply.below(24) {
             0 | 1 => model.put(key, number),
             2 => model.delete(key),
-            3 => model.fill(count),
+            3 => model.fill(count, number.is_multiple_of(2)),
             4..=6 => model.load(supply.one_of(&LAYOUTS), key, number, supply.flag()),
             7 => model.set_sync(supply.one_of(&["always", "interval", "never"])),
             8 => model.set_cache_entries(number),
@@ -138,10 +138,15 @@ impl Model {
         self.succeeds(&format!("del {key}"));
     }
 
-    fn fill(&mut self, count: usize) {
-        let pairs = (1..=count).map(|number| (format!("key{number}"), format!("value{number}")));
-        self.change().keys.extend(pairs);
-        self.succeeds(&format!("fill {count}"));
+    fn fill(&mut self, count: usize, overwrites: bool) {
+        let keys = &mut self.change().keys;
+        for number in 1..=count {
+            let key = format!("key{number}");
+            if overwrites || !keys.contains_key(&key) {
+                keys.insert(key, format!("value{number}"));
+            }
+        }
+        self.succeeds(&format!("fill {count}{}", if overwrites { " --overwrite" } else { "" }));
     }
 
     /// Loads one record, unless a bad line follows.
@@ -439,7 +444,7 @@ fn every_layout_stores_its_value() {
 fn back_restores_the_previous_shape() {
     for has_directory in [false, true] {
         let mut model = Model::new(1, has_directory);
-        model.fill(3);
+        model.fill(3, false);
         model.reshape("vnodes", json!(2));
         model.reshape("zones", json!("2,2"));
         model.reshape("nodes", json!(5));
@@ -455,7 +460,7 @@ fn back_restores_the_previous_shape() {
 fn shape_survives_kill_and_reopening() {
     for delay_ms in [0, 3, 10] {
         let mut model = Model::new(1, true);
-        model.fill(3);
+        model.fill(3, false);
         model.set_cache_entries(2);
         model.reshape("nodes", json!(5));
         model.reshape("seed", json!(2));

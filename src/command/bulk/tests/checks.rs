@@ -1,6 +1,6 @@
 //! `load` checks the whole file before it writes.
 
-use kvsim_sim::api::{KeyRequest, OpReport, Scanned};
+use kvsim_sim::api::{Error, KeyRequest, OpReport, Scanned};
 
 use kvsim_core::types::Value;
 
