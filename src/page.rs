@@ -202,8 +202,6 @@ pub struct Controls {
     pub data_dir: Option<String>,
     /// A key without a value, for the next scenario.
     pub free_key: String,
-    /// True if `fill 1000` would overwrite no key.
-    pub can_fill: bool,
     /// The question that the last command waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub question: Option<String>,

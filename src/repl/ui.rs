@@ -254,7 +254,6 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
         cluster.inspect().last_client_error().map(|error| error.diagnostic().message);
     controls.data_dir = simulation.data_dir().map(escape::path);
     controls.free_key = free_key(cluster);
-    controls.can_fill = (1..=1_000).all(|number| !has_value(cluster, &format!("key{number}")));
     controls.can_redo = simulation.can_redo();
     controls.can_go_back = simulation.count_changes() > 0;
     LiveState { recording: simulation.recording(), controls }

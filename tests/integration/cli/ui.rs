@@ -298,9 +298,8 @@ fn goto_asks_before_it_removes_writes() {
 #[test]
 fn scenario_gets_keys_that_have_no_value() {
     let mut ui = Ui::start(&[]);
-    let offer = |update: Value| json!([update["free_key"], update["can_fill"]]);
-    assert_eq!(offer(ui.run("put pear 1")), json!(["apple", true]));
-    assert_eq!(offer(ui.run("mput apple 1 apple2 2 key777 3")), json!(["apple3", false]));
+    assert_eq!(ui.run("put pear 1")["free_key"], "apple");
+    assert_eq!(ui.run("mput apple 1 apple2 2")["free_key"], "apple3");
 }
 
 /// Only on Linux is the program that opens the browser looked up in the `PATH`.

@@ -40,9 +40,9 @@ export function Scenarios() {
   const { nodes, network } = cluster.value;
   const hasFault = nodes.some((node) => isDown(node) || node.state === "paused") || !!network?.partitions.length;
   // A scenario overwrites none of the user's keys.
-  const { free_key: key, can_fill } = controls.value;
+  const key = controls.value.free_key;
   const scenarios = {
-    "A node joins, and keys move": `${can_fill ? "fill 1000; " : ""}addnode ${unusedName()}`,
+    "A node joins, and keys move": `fill 1000; addnode ${unusedName()}`,
     "A write reaches its replicas": `put ${key} red; get ${key}`,
     ...(spare && {
       "A node dies and comes back": `kill ${first}; put ${key} red; restart ${first}; advance 5s`,
