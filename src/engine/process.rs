@@ -33,7 +33,11 @@ pub enum Signal {
 impl Processes {
     /// Creates the directory and starts the watchdog.
     pub fn new() -> io::Result<Processes> {
-        let directory = tempfile::Builder::new().prefix("kvsim-engine-").tempdir()?;
+        let mut builder = tempfile::Builder::new();
+        // The stores create their files by the umask, which usually lets everybody read them.
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let directory = builder.prefix("kvsim-engine-").tempdir()?;
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", CLEAN_UP, "kvsim-cleaner"]).arg(directory.path());
         let watchdog =
@@ -199,6 +203,14 @@ mod tests {
 
         // The pipe closes when the fork ends.
         assert_eq!(io::read_to_string(output).unwrap(), "");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn directory_is_private() {
+        use std::os::unix::fs::MetadataExt;
+        let processes = Processes::new().unwrap();
+        assert_eq!(processes.directory().metadata().unwrap().mode() & 0o777, 0o700);
     }
 
     #[test]
