@@ -32,7 +32,8 @@ use kvsim_sim::api::balance::MAX_RINGS;
 use self::keys::KeyCommand;
 pub use self::run::print_error;
 use self::shared::{
-    BailFlag, ConnectFlags, EngineFlags, FormatFlag, SaveFlag, SharedFlags, StorageFlags, TrustFlag,
+    BailFlag, ConnectFlags, EngineFlags, FormatFlag, OtherUsersFlag, SaveFlag, SharedFlags,
+    StorageFlags, TrustFlag,
 };
 use self::sweep::SweepFlags;
 use crate::benchmark;
@@ -379,6 +380,8 @@ enum CliCommand {
         flags: node::NodeFlags,
         #[command(flatten)]
         storage: StorageFlags,
+        #[command(flatten)]
+        other_users: OtherUsersFlag,
     },
     /// Connect the prompt to running nodes, and form a cluster of the new ones
     Client {
@@ -489,6 +492,9 @@ impl Cli {
         let SharedFlags { storage, settings, engines, save, .. } = &self.shared;
         if !engines.set.is_empty() && !engines.has_one_real_engine() {
             return Err("`--set` requires `--engine` with one real engine".into());
+        }
+        if engines.other_users.value && !engines.engine.iter().any(|choice| choice.is_real()) {
+            return Err("`--allow-other-users` requires `kvsim node` or a real `--engine`".into());
         }
 
         if let Some(CliCommand::Benchmark { flags, .. }) = &self.action {

@@ -64,6 +64,7 @@ mod quoting;
 pub mod repl;
 mod server;
 mod session;
+mod users;
 
 #[doc(inline)]
 pub use kvsim_core::{

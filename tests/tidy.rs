@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["page"],
     &["command"],
     &["engine", "guide"],
-    &["quoting"],
+    &["quoting", "users"],
     // kvsim-sim
     &["cluster"],
     &["record"],

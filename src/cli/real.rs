@@ -180,6 +180,7 @@ fn open_session(
             suggestions(&cluster),
         ),
     };
+    notes.extend(cluster.user_warning().map(str::to_owned));
     notes.extend(ignored_settings(&options.simulation.given, &cluster));
     let suggestions = if options.is_interactive() { Some(suggestions) } else { None };
     let opening = if options.is_shell_command() { Vec::new() } else { opening };

@@ -20,6 +20,7 @@ use crate::repl::{
     self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus, signal,
 };
 use crate::server::node;
+use crate::users::Users;
 
 /// Runs the subcommand, or a session if there is none. The arguments must already be validated.
 /// `matches` has those of the subcommand.
@@ -96,8 +97,10 @@ fn run_subcommand(
             run_session(shared, &options(LineSource::Text(format!("benchmark {ops}"))))?
         }
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
-        CliCommand::Node { flags, .. } => {
-            node::run(&shared.node(flags))?;
+        CliCommand::Node { flags, other_users, .. } => {
+            let users = Users::new(other_users.value)
+                .map_err(|error| node::NodeError::Port(flags.port, error))?;
+            node::run(&shared.node(flags, users))?;
             SessionStatus::Done
         }
         CliCommand::Client { flags, .. } => {

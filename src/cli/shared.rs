@@ -15,6 +15,7 @@ use crate::command::{paths, units};
 use crate::engine::{EngineKind, EngineSettings, EngineUrl};
 use crate::repl::{LineSource, OutputFormat, SessionOptions, SimulationOptions};
 use crate::server::node;
+use crate::users::Users;
 
 /// All shared flags, as accepted by the prompt and scripts. Other subcommands accept a subset.
 #[derive(Args, Clone, Debug, Default)]
@@ -89,6 +90,18 @@ pub(super) struct EngineFlags {
     /// With `--engine`, pass a setting to the store's server (may be repeated)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     pub(super) set: Vec<(String, String)>,
+
+    #[command(flatten)]
+    pub(super) other_users: OtherUsersFlag,
+}
+
+/// `--allow-other-users`
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub(super) struct OtherUsersFlag {
+    /// Let every user of this machine read and change the keys of a node or of `--engine`
+    #[arg(id = "allow-other-users", long)]
+    pub(super) value: bool,
 }
 
 /// The flags for connecting to an external cluster.
@@ -246,11 +259,12 @@ impl SharedFlags {
             timeout,
             options: self.engines.set.clone(),
             room: self.connection.room,
+            allows_other_users: self.engines.other_users.value,
         }
     }
 
     /// Returns the settings of `kvsim node`.
-    pub(super) fn node(&self, flags: node::NodeFlags) -> node::NodeSettings {
+    pub(super) fn node(&self, flags: node::NodeFlags, users: Users) -> node::NodeSettings {
         let data_dir = self.directory(Some(format!("./kvsim-node-{}", flags.port).into()));
         let is_alone = self.storage.recover.as_deref() == Some("alone");
         node::NodeSettings {
@@ -260,6 +274,7 @@ impl SharedFlags {
             vnodes: self.settings.if_given("vnodes", self.config.vnodes),
             config: self.config.clone(),
             is_alone,
+            users,
         }
     }
 

@@ -67,6 +67,8 @@ pub struct EngineSettings {
     pub options: Vec<(String, String)>,
     /// kvsim's space quota on an external cluster, in bytes.
     pub room: Option<u64>,
+    /// True if a cluster that kvsim starts serves every user of the machine.
+    pub allows_other_users: bool,
 }
 
 /// The behaviour of puts on a cluster on which kvsim is a guest.
@@ -125,7 +127,13 @@ impl EngineCluster {
         let (nodes, replicas) = cluster.engine.size(settings.nodes, settings.replicas)?;
         check_size(nodes)?;
         raise_file_limit(PROXY_DESCRIPTORS);
-        let local = LocalCluster::start(cluster.engine, nodes, replicas, settings.options.clone())?;
+        let local = LocalCluster::start(
+            cluster.engine,
+            nodes,
+            replicas,
+            settings.options.clone(),
+            settings.allows_other_users,
+        )?;
         let sites = local.sites();
         cluster.local = Some(local);
         cluster.update_endpoints();
@@ -228,6 +236,11 @@ impl EngineCluster {
     /// Returns the directory of the nodes, if kvsim has started them.
     pub(crate) fn directory(&self) -> Option<&Path> {
         self.local.as_ref().map(LocalCluster::directory)
+    }
+
+    /// Returns a warning if kvsim has started the nodes, and cannot keep other users away.
+    pub(crate) fn user_warning(&self) -> Option<&'static str> {
+        self.local.as_ref()?.user_warning()
     }
 
     /// Returns true on an external etcd, Valkey or Redis cluster.

@@ -34,12 +34,13 @@ mod key_scan;
 mod keys;
 pub(crate) mod messages;
 mod movement;
+pub(crate) mod other_ports;
 mod routing_table;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transaction;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -107,6 +108,8 @@ pub(crate) struct LiveClient {
     /// Unresponsive addresses, each tried last until the given time. An address stays in the map,
     /// and so has a short timeout, until it responds again.
     silent: BTreeMap<String, Time>,
+    /// The silent addresses at which a node of another user has refused this client.
+    of_other_users: BTreeSet<String>,
     /// Addresses that returned a server error, each deprioritized until the given time.
     failing: BTreeMap<String, Time>,
     /// Counts the reads whose level is below a majority, to rotate them over a key's replicas.
@@ -140,6 +143,7 @@ impl LiveClient {
             routing,
             refresh_at: Time::after_start(REFRESH_INTERVAL),
             silent: BTreeMap::new(),
+            of_other_users: BTreeSet::new(),
             failing: BTreeMap::new(),
             weak_reads: 0,
             has_weak_write: Arc::default(),
@@ -340,6 +344,12 @@ impl LiveClient {
     /// Records that a node has responded (`failure` is `None`), or why it has not. Returns true if
     /// the node has just become unresponsive.
     fn observe(&mut self, node: &NodeAddr, failure: Option<&NoResponse>) -> bool {
+        if let Some(NoResponse::OtherUser) = failure {
+            self.of_other_users.insert(node.address.clone());
+        } else {
+            self.of_other_users.remove(&node.address);
+        }
+
         match failure {
             None => {
                 self.silent.remove(&node.address);

@@ -17,6 +17,7 @@ use kvsim_sim::api::{
 use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
 use super::process::{Processes, Signal, exit_reason};
 use super::proxy::Network;
+use crate::users::Users;
 
 pub struct LocalCluster {
     engine: &'static dyn Engine,
@@ -47,6 +48,7 @@ impl LocalCluster {
         nodes: usize,
         replicas: usize,
         settings: Vec<(String, String)>,
+        allows_other_users: bool,
     ) -> Result<LocalCluster, Error> {
         let mut cluster = LocalCluster {
             engine,
@@ -56,7 +58,7 @@ impl LocalCluster {
             faults: Vec::new(),
             created: 0,
             reservations: Vec::new(),
-            network: Network::new().map_err(cannot_start)?,
+            network: Users::new(allows_other_users).and_then(Network::new).map_err(cannot_start)?,
             processes: Processes::new().map_err(cannot_start)?,
         };
         let sites = (1..=nodes).map(|number| cluster.new_site(&format!("node{number}")));
@@ -70,6 +72,10 @@ impl LocalCluster {
 
     pub fn directory(&self) -> &std::path::Path {
         self.processes.directory()
+    }
+
+    pub fn user_warning(&self) -> Option<&'static str> {
+        self.network.users.warning()
     }
 
     /// Creates the directory of a new node, and chooses its ports.

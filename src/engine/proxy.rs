@@ -8,6 +8,9 @@
 //! Like TCP, a cut link delays bytes rather than dropping them: they arrive once the link heals.
 //! Each direction is cut independently, because the node that opened a connection may be the
 //! receiver.
+//!
+//! A node takes every connection from the proxy for one of its owner. So the proxy checks the
+//! [`Users`] itself, and closes the connection of any other.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -26,9 +29,11 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::adapter::Port;
+use crate::users::Users;
 
 /// The proxies of a cluster. They run on a thread of their own.
 pub struct Network {
+    pub users: Users,
     runtime: Runtime,
     links: watch::Sender<Links>,
     /// Each open proxy, with the name of its node.
@@ -47,9 +52,9 @@ pub struct Links {
 }
 
 impl Network {
-    pub fn new() -> io::Result<Network> {
+    pub fn new(users: Users) -> io::Result<Network> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        Ok(Network { runtime, links: watch::Sender::default(), proxies: Vec::new() })
+        Ok(Network { users, runtime, links: watch::Sender::default(), proxies: Vec::new() })
     }
 
     pub fn change(&self, change: impl FnOnce(&mut Links)) {
@@ -64,8 +69,13 @@ impl Network {
     pub fn open(&mut self, name: &str, port: Port) -> io::Result<()> {
         let listener =
             self.runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port.advertised)))?;
-        let task =
-            self.runtime.spawn(accept(listener, name.into(), port.own, self.links.subscribe()));
+        let task = self.runtime.spawn(accept(
+            listener,
+            self.users.clone(),
+            name.into(),
+            port.own,
+            self.links.subscribe(),
+        ));
         self.proxies.push((name.to_owned(), task));
         Ok(())
     }
@@ -93,15 +103,22 @@ impl Links {
     }
 }
 
-/// Relays each connection to the node `name`, which listens on `port`.
-async fn accept(listener: TcpListener, name: Arc<str>, port: u16, links: watch::Receiver<Links>) {
+/// Relays each connection of the `users` to the node `name`, which listens on `port`.
+async fn accept(
+    listener: TcpListener,
+    users: Users,
+    name: Arc<str>,
+    port: u16,
+    links: watch::Receiver<Links>,
+) {
     // Dropping the set closes the connections.
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, remote)) if users.admits(&stream, remote) => {
                 connections.spawn(relay(stream, Arc::clone(&name), port, links.clone()));
             }
+            Ok(_) => {}
             // Probably out of file descriptors. Back off, so that other tasks can close some.
             Err(_) => sleep(Duration::from_millis(10)).await,
         }
@@ -224,9 +241,13 @@ mod tests {
     /// Returns a network with a proxy in front of node `b`, the node's listener, and the proxy's
     /// port.
     fn network() -> (Network, TcpListener, u16) {
+        network_for(Users::new(false).unwrap())
+    }
+
+    fn network_for(users: Users) -> (Network, TcpListener, u16) {
         let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let listener = bind();
-        let mut network = Network::new().unwrap();
+        let mut network = Network::new(users).unwrap();
         network.change(|links| {
             links.marks = vec![("<a>".into(), "a".into()), ("<c>".into(), "c".into())]
         });
@@ -269,6 +290,19 @@ mod tests {
         assert!(receives(&mut a, "back", 60.0));
         network.change(|links| links.cuts.clear());
         assert!(receives(&mut from_a, "<a> knows <c>", 60.0));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn stranger_does_not_reach_the_node() {
+        let Some(users) = Users::others() else { return };
+        let (_network, listener, port) = network_for(users);
+        let mut stranger = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+        stranger.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        assert_eq!(stranger.read(&mut [0]).unwrap(), 0);
+
+        listener.set_nonblocking(true).unwrap();
+        assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
     }
 
     #[test]

@@ -31,6 +31,9 @@
 //! A node that is in a cluster identifies itself in the `kvsim-cluster` and `kvsim-node` response
 //! headers. A request addressed to another node gets 421.
 //!
+//! A node serves only its [`Users`]. Anybody else is a *stranger*, and gets one response: 403
+//! before any body is read, unless the request is for `/healthz` or `/metrics`, which hold no keys.
+//!
 //! # Limits
 //!
 //! Each connection serves one request at a time. hyper limits the request head to
@@ -50,9 +53,9 @@
 //!
 //! # Caveats
 //!
-//! There is no encryption or authentication, so listen on loopback only. Request bodies are
-//! buffered in memory, up to [`HttpLimits::max_value`] bytes for a value and [`MAX_PEER_BODY`] from
-//! a peer. The connection is closed after a chunked body.
+//! There is no encryption, and only local users can be told apart, so listen on loopback only.
+//! Request bodies are buffered in memory, up to [`HttpLimits::max_value`] bytes for a value and
+//! [`MAX_PEER_BODY`] from a peer. The connection is closed after a chunked body.
 //!
 //! Tests: `http/tests.rs`, `http/tests/hostile.rs`, `tests/integration/processes/http.rs` and
 //! `tests/integration/cli/ui.rs`.
@@ -81,9 +84,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
+use self::connection::Admission;
 use self::counters::HttpCounters;
 use super::limits::{ByteBudget, descriptors_for_connections};
 use super::service::{Phase, Service};
+use crate::users::Users;
 
 /// Resource limits and timeouts for clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,8 +103,8 @@ pub struct HttpLimits {
     /// Extra connections reserved for peers, so that clients cannot cut the nodes off from each
     /// other.
     pub peer_connections: usize,
-    /// The maximum number of connections being sent a 503. Further ones are closed without a
-    /// response.
+    /// The maximum number of connections that are from strangers, or are being sent a 503. Further
+    /// ones are closed without a response.
     pub turned_away: usize,
     /// The timeout for reading a request head, from its first byte. A pipelined request also gets
     /// the `idle` time.
@@ -154,6 +159,8 @@ pub struct HttpServer {
     router: Router,
     /// The node's phase, which has its identity; `None` for `kvsim ui`.
     node: Option<watch::Receiver<Phase>>,
+    /// All for `kvsim ui`, which has a token instead.
+    users: Users,
     limits: HttpLimits,
     counters: Arc<HttpCounters>,
     client_memory: ByteBudget,
@@ -166,6 +173,7 @@ impl HttpServer {
         HttpServer {
             router,
             node: None,
+            users: Users::All,
             limits,
             counters,
             client_memory: ByteBudget::new(limits.memory),
@@ -174,8 +182,8 @@ impl HttpServer {
     }
 
     /// Returns a server for a node.
-    pub fn for_node<S: Service>(node: S, limits: HttpLimits) -> HttpServer {
-        HttpServer { node: Some(node.phase()), ..routes::server(node, limits) }
+    pub fn for_node<S: Service>(node: S, users: Users, limits: HttpLimits) -> HttpServer {
+        HttpServer { node: Some(node.phase()), users, ..routes::server(node, limits) }
     }
 
     /// Serves until `stop` resolves. Then it waits for running requests, for at most
@@ -206,25 +214,37 @@ impl HttpServer {
                 Some(_) = turned_away.join_next() => continue,
                 accepted = listener.accept() => accepted,
             };
-            let Ok((stream, _)) = accepted else {
+            let Ok((stream, remote)) = accepted else {
                 // Out of file descriptors, or the client is gone already. An immediate retry would
                 // fail again.
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
 
-            // Within the client limit, serve the connection whoever it is from.
+            let serve = |stream, admission| {
+                connection::serve(self.clone(), stream, admission, is_stopping.clone())
+            };
+
+            // Strangers must not use up the connections of the owner's clients and peers.
+            if !self.users.admits(&stream, remote) {
+                if turned_away.len() < self.limits.turned_away {
+                    turned_away.spawn(serve(stream, Admission::Stranger));
+                } else {
+                    self.counters.lock().refused += 1;
+                }
+                continue;
+            }
+
+            // Within the client limit, serve the connection whether it is from a client or a peer.
             if clients.len() < self.limits.connections {
-                clients.spawn(connection::serve(self.clone(), stream, None, is_stopping.clone()));
+                clients.spawn(serve(stream, Admission::Client));
                 continue;
             }
 
             // The client limit is reached, but on a node this connection may be from a peer.
             let is_node = self.node.is_some();
             if is_node && reserve.try_make_room(self.limits.peer_connections).await {
-                reserve.spawn(|is_peer| {
-                    connection::serve(self.clone(), stream, Some(is_peer), is_stopping.clone())
-                });
+                reserve.spawn(|is_peer| serve(stream, Admission::PeerOnly(is_peer)));
                 continue;
             }
 

@@ -24,7 +24,7 @@
 //! ```
 //!
 //! # Caveats
-//! - Loopback only, without encryption or users: every program on this machine can use the cluster.
+//! - Loopback only, without encryption. Every program of the node's [`Users`] can use the cluster.
 //! - All clocks are this machine's.
 //!
 //! Tests: `tests/integration/processes.rs` and `tests/integration/processes/`, which start real
@@ -64,8 +64,10 @@ use self::joining::{Identified, Startup};
 use super::catch_termination;
 use super::http::{HttpLimits, HttpServer};
 use super::service::Phase;
+use crate::engine::live::connecting::OtherUser;
 use crate::engine::live::messages::Decision;
-use crate::engine::live::{is_node_address, parse_peer};
+use crate::engine::live::{NodeRequest, is_node_address, parse_peer, peer_agent};
+use crate::users::{self, Users};
 
 /// The flags of `kvsim node` itself.
 #[derive(clap::Args, Clone, Debug)]
@@ -117,6 +119,8 @@ pub struct NodeSettings {
     pub config: ClusterConfig,
     /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
     pub is_alone: bool,
+    /// The users that it serves, and whose nodes it talks to.
+    pub users: Users,
 }
 
 impl NodeSettings {
@@ -153,15 +157,21 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
         return Err(NodeError::OwnAddress { address: join.clone() });
     }
 
-    let (handle, inputs) = NodeHandle::new(EmptyNode::new(settings, &address));
+    let (handle, inputs) =
+        NodeHandle::new(EmptyNode::new(settings, &address), settings.users.clone());
     let runtime =
         Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(port_error)?;
     let termination = runtime.block_on(async { catch_termination() }).map_err(port_error)?;
     runtime.spawn(stop_on_signal(termination, handle.clone()));
 
-    let listener = runtime.block_on(async { listen(port) }).map_err(port_error)?;
+    let listener =
+        runtime.block_on(async { listen(port) }).map_err(|error| listen_error(settings, error))?;
+    if let Some(warning) = settings.users.warning() {
+        warn!("{warning}");
+    }
     let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() };
-    let server = HttpServer::for_node(handle.clone(), limits.within_system());
+    let server =
+        HttpServer::for_node(handle.clone(), settings.users.clone(), limits.within_system());
     let mut phase = handle.phase.subscribe();
     let (stop_server, stopped) = oneshot::channel::<()>();
     let serving = runtime.spawn(async move {
@@ -188,6 +198,28 @@ fn listen(port: u16) -> io::Result<tokio::net::TcpListener> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     listener.set_nonblocking(true)?;
     tokio::net::TcpListener::from_std(listener)
+}
+
+/// Returns the error for a port that cannot be bound.
+fn listen_error(settings: &NodeSettings, error: io::Error) -> NodeError {
+    let port = settings.flags.port;
+    if error.kind() != io::ErrorKind::AddrInUse || !is_of_other_user(port) {
+        return NodeError::Port(port, error);
+    }
+    let has_data = NodeDir::exists(settings).is_ok_and(|exists| exists);
+    NodeError::PortOfOtherUser { port, directory: has_data.then(|| settings.location()) }
+}
+
+/// Returns true if another user listens on `port`.
+fn is_of_other_user(port: u16) -> bool {
+    let address = format!("127.0.0.1:{port}");
+    if !users::of_strangers([&*address]).is_empty() {
+        return true;
+    }
+    // Root is nobody's stranger, but its nodes refuse other users too.
+    let agent = peer_agent(HOLDER_TIMEOUT, &Users::All);
+    let response = NodeRequest::new("GET", "/status").send(&agent, &address, None);
+    response.is_err_and(|error| OtherUser::is_cause_of(&error))
 }
 
 /// Starts the node, and runs it until it exits. Starts it again if the cluster aborts its join.
@@ -329,6 +361,8 @@ fn log_exit(exit: NodeExit, settings: &NodeSettings) {
 
 /// The exit code for a signal during startup: 128 + SIGINT.
 const INTERRUPTED_EXIT_CODE: i32 = 130;
+/// How long a node waits for the program that has its port, which need not speak HTTP.
+const HOLDER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause after an aborted join. While a node that it needs is down, a join is aborted at once,
 /// so the ring would otherwise never be at rest.
 const REJOIN_DELAY: Duration = Duration::from_secs(2);

@@ -15,6 +15,7 @@ mod failover;
 mod fill;
 mod hints;
 mod load;
+mod other_users;
 mod requests;
 mod room;
 mod specifications;

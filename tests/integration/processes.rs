@@ -13,6 +13,7 @@ mod last_copies;
 mod late_effects;
 mod load;
 mod logging;
+pub(crate) mod other_users;
 mod rebuild;
 mod transactions;
 pub(crate) mod world;

@@ -37,7 +37,7 @@ named_enum! {
         DiskFull = "KV-E120",
         /// E121: a write or fsync failed.
         WriteFailed = "KV-E121",
-        /// E122: a file cannot be accessed or created.
+        /// E122: a file cannot be accessed or created, or a server does not serve this user.
         AccessDenied = "KV-E122",
         /// E123: a file cannot be read.
         ReadFailed = "KV-E123",

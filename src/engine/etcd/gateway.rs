@@ -14,6 +14,7 @@ use super::failure::{Cause, Failure};
 use super::reply::{Body, Ignored, Login, Reply};
 use crate::engine::adapter::{Access, Endpoint, PreferredNode, no_response, unproven};
 use crate::engine::live::{connecting, peer_config};
+use crate::users::Users;
 
 pub struct Gateway {
     pub access: Arc<Access>,
@@ -31,7 +32,7 @@ impl Gateway {
         } else {
             config
         };
-        Gateway { agent: connecting::agent(config), access, token: None }
+        Gateway { agent: connecting::agent(config, Users::All), access, token: None }
     }
 
     /// Returns the URL scheme.

@@ -2,6 +2,9 @@
 //!
 //! The kind of an error cannot: "no route to host" comes from `connect`, but also from a read on a
 //! connection that has broken. So the two steps before a request mark their own errors.
+//!
+//! A node also checks whose port it has reached, before it sends anything there. Another user may
+//! have taken the port of a peer that is down.
 
 use std::{fmt, io};
 
@@ -12,10 +15,31 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, NextTimeout};
 use ureq::{Agent, Error};
 
-/// Returns an HTTP client whose errors [`never_connected`] understands.
-pub(crate) fn agent(config: ConfigBuilder<AgentScope>) -> Agent {
-    let (connector, resolver) = (DefaultConnector::default(), DefaultResolver::default());
-    Agent::with_parts(config.build(), Marking(connector), Marking(resolver))
+use crate::users::{Listener, Users};
+
+/// Returns an HTTP client whose errors [`never_connected`] understands. It sends requests only to
+/// the ports of `users`.
+pub(crate) fn agent(config: ConfigBuilder<AgentScope>, users: Users) -> Agent {
+    let connector = Checking { connector: DefaultConnector::default(), users };
+    Agent::with_parts(config.build(), Marking(connector), Marking(DefaultResolver::default()))
+}
+
+/// The error for a port of another user: either this side has sent nothing, or that side has
+/// refused the request unread.
+#[derive(Debug, thiserror::Error)]
+#[error("the port belongs to another user")]
+pub(crate) struct OtherUser;
+
+impl OtherUser {
+    pub(crate) fn is_cause_of(error: &Error) -> bool {
+        matches!(error, Error::Other(cause) if cause.is::<OtherUser>())
+    }
+}
+
+impl From<OtherUser> for Error {
+    fn from(error: OtherUser) -> Error {
+        Error::Other(Box::new(error))
+    }
 }
 
 /// Returns the reason if a request has failed before it had a connection. Such a request cannot
@@ -25,7 +49,36 @@ pub(crate) fn never_connected(error: &Error) -> Option<String> {
         Error::Io(io) => Some(io.get_ref()?.downcast_ref::<NotConnected>()?.to_string()),
         Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => Some(TIMED_OUT.into()),
         Error::HostNotFound | Error::ConnectionFailed | Error::BadUri(_) => Some(error.to_string()),
+        _ if OtherUser::is_cause_of(error) => Some(OtherUser.to_string()),
         _ => None,
+    }
+}
+
+/// A connector that drops a connection to a port of other users.
+#[derive(Debug)]
+struct Checking {
+    connector: DefaultConnector,
+    users: Users,
+}
+
+impl Connector for Checking {
+    type Out = <DefaultConnector as Connector>::Out;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails,
+        chained: Option<()>,
+    ) -> Result<Option<Self::Out>, Error> {
+        let connection = self.connector.connect(details, chained)?;
+        // Ask afterwards, or a stranger could begin to listen in between.
+        for address in &details.addrs {
+            match self.users.listener(*address) {
+                Listener::Admitted => {}
+                Listener::Stranger => return Err(OtherUser.into()),
+                Listener::Gone => return Err(Error::Io(io::ErrorKind::ConnectionRefused.into())),
+            }
+        }
+        Ok(connection)
     }
 }
 
@@ -44,8 +97,8 @@ impl Resolver for Marking<DefaultResolver> {
     }
 }
 
-impl Connector for Marking<DefaultConnector> {
-    type Out = <DefaultConnector as Connector>::Out;
+impl Connector for Marking<Checking> {
+    type Out = <Checking as Connector>::Out;
 
     fn connect(
         &self,
@@ -91,7 +144,7 @@ mod tests {
 
         // Nothing listens on a port that has just been given up.
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let agent = agent(Agent::config_builder().proxy(None));
+        let agent = agent(Agent::config_builder().proxy(None), Users::All);
         let refused = agent.get(format!("http://{address}")).call().unwrap_err();
         assert_eq!(never_connected(&refused).as_deref(), Some("connection refused"));
     }

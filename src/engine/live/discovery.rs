@@ -5,7 +5,8 @@
 //! peers, takes [one step](Formation::next_step), and surveys them again:
 //!
 //! 1. If the peers are in different clusters, it fails.
-//! 2. If a peer is silent, it founds and joins nothing, because that peer may hold the data.
+//! 2. If a peer is silent, it founds and joins nothing, because that peer may hold the data. A
+//!    port of another user counts as silent.
 //! 3. If a peer is joining, it waits.
 //! 4. If there is no cluster, it founds one on the lowest port.
 //! 5. It tells an undecided peer to join that cluster.
@@ -17,15 +18,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kvsim_core::protocol::membership::MemberState;
-use kvsim_core::types::prose::{is_or_are, list};
+use kvsim_core::types::prose::{first_names, is_or_are, list};
 use kvsim_core::types::{Duration, NodeId};
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode, NodeState};
 
 use super::messages::{Decision, MembersPage, RingPage, StatusPage, encode};
 use super::{
-    LiveClient, NodeAddr, NodeRequest, REFRESH_INTERVAL, RoutingTable, addresses, unanswered,
+    LiveClient, MAX_LISTED, NodeAddr, NodeRequest, REFRESH_INTERVAL, RoutingTable, addresses,
+    other_ports, unanswered,
 };
 use crate::quoting::shell_word;
+use crate::users;
 
 /// What a client does with the undecided peers of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +45,7 @@ impl LiveClient {
     ///
     /// # Errors
     /// E140 if the peers are in different clusters. E145 if the peers that respond know no ring, or
-    /// if a silent peer may hold the data.
+    /// if a silent peer may hold the data. E122 instead if that peer's port is another user's.
     pub(crate) fn connect(&mut self, undecided: UndecidedPeers) -> Result<(), Error> {
         let mut formation =
             Formation { undecided, newcomers: BTreeSet::new(), told: BTreeMap::new() };
@@ -53,6 +56,7 @@ impl LiveClient {
         self.refresh_at = self.http.now() + REFRESH_INTERVAL;
         self.notes.extend(formation.newcomer_notes(&survey, &self.routing));
         self.notes.extend(formation.unused_peer_notes(&survey, &self.routing));
+        self.notes.extend(survey.shared_nodes_note());
         Ok(())
     }
 
@@ -112,6 +116,9 @@ impl LiveClient {
             }
         }
 
+        let is_others = |node: &&NodeAddr| self.of_other_users.contains(&node.address);
+        survey.of_other_users = survey.silent.iter().filter(is_others).cloned().collect();
+
         if survey.has_joining_peer() {
             survey.dead_members = self.dead_members(&nodes)?;
         }
@@ -132,6 +139,8 @@ impl LiveClient {
 struct Survey {
     peers: Vec<Peer>,
     silent: Vec<NodeAddr>,
+    /// The silent peers whose ports belong to other users.
+    of_other_users: Vec<NodeAddr>,
     /// Filled only while a peer is joining, because its join may be stuck on these members.
     dead_members: BTreeSet<String>,
 }
@@ -178,19 +187,55 @@ impl Survey {
             return Ok(());
         }
 
+        if !self.of_other_users.is_empty() {
+            let message = self.other_users_problem();
+            let refusal = Diagnostic::new(ErrorCode::AccessDenied, message);
+            return Err(Error::External(refusal.hint(self.other_users_hint())));
+        }
+
         let verb = if self.silent.len() == 1 { "does" } else { "do" };
         let silence = format!("{} {verb} not respond", addresses(&self.silent));
         if self.peers.is_empty() {
             let advice = "start the nodes with `kvsim node PORT`, or connect to others";
             return Err(unanswered(silence, advice));
         }
-        let responsive: Vec<&str> = self.peers.iter().map(|peer| &*peer.node.address).collect();
         let advice = format!(
             "start the rest with `kvsim node PORT`, or leave them out with `kvsim client --peers \
              {}`",
-            responsive.join(",")
+            self.responsive_peers()
         );
         Err(unanswered(format!("{silence}, and may hold the data"), &advice))
+    }
+
+    fn other_users_problem(&self) -> String {
+        let verb = if self.of_other_users.len() == 1 { "belongs" } else { "belong" };
+        format!("{} {verb} to another user", addresses(&self.of_other_users))
+    }
+
+    fn other_users_hint(&self) -> String {
+        let hint = other_ports::cluster_hint();
+        if self.peers.is_empty() {
+            return format!("name your own nodes in `--peers`; to start some, {hint}");
+        }
+        // The peers that respond are this user's, and may have data.
+        let own = self.responsive_peers();
+        format!("to use only your own nodes, run `kvsim client --peers {own}`; or {hint}")
+    }
+
+    /// Warns of peers that serve this user although they are another's, as a teacher's may. The
+    /// README's `kvsim client` reaches them by accident.
+    fn shared_nodes_note(&self) -> Option<String> {
+        let shared = users::of_strangers(self.peers.iter().map(|peer| &*peer.node.address));
+        if shared.is_empty() {
+            return None;
+        }
+        let shared = first_names(&shared, MAX_LISTED);
+        Some(format!("another user runs {shared}, and can read and change what you store there"))
+    }
+
+    /// Returns the peers that have responded, as the value of `--peers`.
+    fn responsive_peers(&self) -> String {
+        self.peers.iter().map(|peer| &*peer.node.address).collect::<Vec<_>>().join(",")
     }
 
     fn has_joining_peer(&self) -> bool {
@@ -256,6 +301,10 @@ impl Formation {
 
     /// Chooses the next step for peers that are in at most one cluster.
     fn next_step(&self, survey: &Survey) -> Step {
+        // Another user's port will not become this one's by waiting.
+        if !survey.of_other_users.is_empty() {
+            return Step::Done;
+        }
         if !survey.silent.is_empty() {
             return Step::Wait(START_TIMEOUT);
         }
@@ -307,7 +356,10 @@ impl Formation {
     fn unused_peer_notes(&self, survey: &Survey, ring: &RoutingTable) -> Vec<String> {
         let members = ring.nodes();
         let mut notes = Vec::new();
-        for peer in &survey.silent {
+        if !survey.of_other_users.is_empty() {
+            notes.push(survey.other_users_problem());
+        }
+        for peer in survey.silent.iter().filter(|peer| !survey.of_other_users.contains(peer)) {
             let member = members.iter().find(|member| member.address == peer.address);
             notes.push(format!("{} does not respond", member.unwrap_or(peer)));
         }

@@ -24,9 +24,10 @@ use ureq::http::{HeaderMap, Request};
 use ureq::typestate::AgentScope;
 
 use super::NodeAddr;
-use super::connecting::{self, TIMED_OUT, never_connected};
+use super::connecting::{self, OtherUser, TIMED_OUT, never_connected};
 use super::messages::{BadField, ErrorReply, decode};
 use crate::engine::live::Identity;
+use crate::users::Users;
 
 /// An HTTP request to a node.
 #[derive(Clone)]
@@ -68,7 +69,7 @@ impl NodeRequest {
     }
 
     /// Sends the request to `address`, and waits for the response. If `node` is given, headers name
-    /// it as the intended receiver.
+    /// it as the intended receiver. A node's refusal of this user becomes [`OtherUser`].
     pub(crate) fn send(
         &self,
         agent: &Agent,
@@ -105,13 +106,17 @@ impl NodeRequest {
         let (head, mut body) = agent.run(request)?.into_parts();
         let body = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
         let sender = format!("the node at {address}");
-        Ok(NodeResponse {
+        let response = NodeResponse {
             sender,
             may_have_written: self.method != "GET",
             status: head.status.as_u16(),
             headers: head.headers,
             body,
-        })
+        };
+        if response.status == FORBIDDEN && response.error().code() == ErrorCode::AccessDenied {
+            return Err(OtherUser.into());
+        }
+        Ok(response)
     }
 }
 
@@ -178,6 +183,8 @@ pub enum NoResponse {
     Unsure(String),
     #[error("a different node is listening at that address")]
     OtherNode,
+    #[error("{OtherUser}")]
+    OtherUser,
     #[error("the command was stopped")]
     Stopped,
 }
@@ -320,7 +327,8 @@ impl Workers {
                 .user_agent(CLIENT_NAME)
                 .max_idle_connections(MAX_IDLE_CONNECTIONS / POOLS)
                 .max_idle_connections_per_host(THREADS_PER_POOL);
-            connecting::agent(config)
+            // A cluster with `--allow-other-users` may be anybody's.
+            connecting::agent(config, Users::All)
         };
         Workers { pools: std::array::from_fn(pool), threads: Vec::new() }
     }
@@ -350,25 +358,26 @@ fn send_once(
             Ok(NodeResponse { sender: node.to_string(), ..response })
         }
         Ok(_) => Err(NoResponse::OtherNode),
+        Err(error) if OtherUser::is_cause_of(&error) => Err(NoResponse::OtherUser),
         Err(error) if let Some(why) = never_connected(&error) => Err(NoResponse::Unreached(why)),
         Err(ureq::Error::Timeout(_)) => Err(NoResponse::Unsure(TIMED_OUT.into())),
         Err(error) => Err(NoResponse::Unsure(error.to_string())),
     }
 }
 
-/// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take
-/// `timeout`: connecting, and sending or receiving a head or a body.
+/// Returns an HTTP client for a node's requests to the other nodes of its `users`. Each step of a
+/// request may take `timeout`: connecting, and sending or receiving a head or a body.
 ///
 /// With one timeout for the whole request, ureq would start a thread each time to look up a numeric
 /// address.
-pub(crate) fn peer_agent(timeout: std::time::Duration) -> Agent {
-    connecting::agent(peer_config(timeout))
+pub(crate) fn peer_agent(timeout: std::time::Duration, users: &Users) -> Agent {
+    connecting::agent(peer_config(timeout), users.clone())
 }
 
 /// Like [`peer_agent`], for the node at `address`. Requests carry that address, so that a proxy can
 /// identify the sender.
-pub(crate) fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
-    connecting::agent(peer_config(timeout).user_agent(sender_name(address)))
+pub(crate) fn sender_agent(timeout: std::time::Duration, users: &Users, address: &str) -> Agent {
+    connecting::agent(peer_config(timeout).user_agent(sender_name(address)), users.clone())
 }
 
 /// Returns the `User-Agent` of the node at `address`.
@@ -407,6 +416,7 @@ const POOLS: usize = 4;
 const THREADS_PER_POOL: usize = MAX_BATCH / POOLS;
 /// A worker's timeout for each step of a request. It is longer than the ring change timeout.
 const WORKER_STEP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(130);
+const FORBIDDEN: u16 = 403;
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 

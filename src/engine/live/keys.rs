@@ -339,7 +339,9 @@ impl LiveClient {
                     let is_newly_silent = self.observe(&node, Some(&failure));
                     if is_newly_silent {
                         newly_silent.push(match failure {
-                            NoResponse::OtherNode => failure.describe(&node),
+                            NoResponse::OtherNode | NoResponse::OtherUser => {
+                                failure.describe(&node)
+                            }
                             _ => format!("{node} did not respond"),
                         });
                     }

@@ -1,9 +1,10 @@
 //! Serves one connection: hyper parses each request, and this module validates it and passes it to
 //! the router.
 //!
-//! [`serve`] runs the connection. Each request then passes through [`Client::respond`] (its *head*,
-//! the request line and headers, must be valid), [`route`] (its origin and target node must be
-//! right) and [`call_within_memory`] (its body must fit the memory budget).
+//! [`serve`] runs the connection. Each request then passes through [`Client::respond`] (its user
+//! must be admitted, and its *head*, the request line and headers, must be valid), [`route`] (its
+//! origin and target node must be right) and [`call_within_memory`] (its body must fit the memory
+//! budget).
 
 use std::convert::Infallible;
 use std::io;
@@ -21,6 +22,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use log::{Level, log};
+use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tower_service::Service;
@@ -35,22 +37,35 @@ use super::{
 use crate::engine::live::transaction::MAX_TRANSACTION_BODY;
 use crate::server::service::ClientConnection;
 
+/// The requests that a connection may send.
+pub enum Admission {
+    /// All.
+    Client,
+    /// Only those of other nodes, because the client limit is reached. The first such request sets
+    /// the flag, which protects the connection from eviction.
+    PeerOnly(Arc<AtomicBool>),
+    /// One, for a page without keys, because it is not from a user of this server.
+    Stranger,
+}
+
 /// Serves a client. No new request starts once `stopping` is true.
-///
-/// `is_peer` is `None` for an ordinary connection. Once the client limit is reached, the server
-/// accepts further connections only for other nodes, and passes a flag. The first request from a
-/// node sets that flag, which protects the connection from eviction.
 pub async fn serve(
     server: HttpServer,
-    socket: TcpStream,
-    is_peer: Option<Arc<AtomicBool>>,
+    mut socket: TcpStream,
+    admission: Admission,
     mut stopping: watch::Receiver<bool>,
 ) {
-    // Fails only when out of file descriptors. The client then sees a closed connection.
-    let Ok((mut socket, connection)) = with_second_handle(socket) else { return };
+    let connection = match admission {
+        Admission::Stranger => None,
+        Admission::Client | Admission::PeerOnly(_) => {
+            // Fails only when out of file descriptors. The client then sees a closed connection.
+            let Ok(handle) = second_handle(&socket) else { return };
+            Some(handle)
+        }
+    };
     // If this fails, small responses are only delayed.
     _ = socket.set_nodelay(true);
-    let client = Client { server: &server, is_peer, connection, phase: SharedPhase::new() };
+    let client = Client { server: &server, admission, connection, phase: SharedPhase::new() };
     let mut stream = TimedStream::new(&mut socket, &server.limits, &client.phase);
 
     // Run hyper until the connection ends, or the server stops.
@@ -112,13 +127,12 @@ async fn close_after_error(
     stream::reject(socket, &rejection, server.limits.answer).await;
 }
 
-/// Returns the socket and a duplicate handle, with which the node's thread can detect that the
+/// Returns a duplicate handle to the socket, with which the node's thread can detect that the
 /// client has disconnected.
-fn with_second_handle(socket: TcpStream) -> io::Result<(TcpStream, ClientConnection)> {
-    let socket = socket.into_std()?;
-    let second = socket.try_clone()?;
+fn second_handle(socket: &TcpStream) -> io::Result<ClientConnection> {
+    let second = std::net::TcpStream::from(SockRef::from(socket).try_clone()?);
     second.set_nonblocking(true)?;
-    Ok((TcpStream::from_std(socket)?, ClientConnection::new(second)))
+    Ok(ClientConnection::new(second))
 }
 
 /// Tells a client that there are too many connections.
@@ -159,8 +173,9 @@ fn count_invalid_head(server: &HttpServer, error: &hyper::Error) {
 /// The state that the requests of one connection share.
 struct Client<'a> {
     server: &'a HttpServer,
-    is_peer: Option<Arc<AtomicBool>>,
-    connection: ClientConnection,
+    admission: Admission,
+    /// `None` for a stranger, who cannot start anything that would have to be called off.
+    connection: Option<ClientConnection>,
     phase: SharedPhase,
 }
 
@@ -168,7 +183,7 @@ impl Client<'_> {
     /// Responds to a request, and decides whether the connection stays open.
     async fn respond(&self, mut request: Request<Incoming>) -> Result<Response, Infallible> {
         let version = request.version();
-        if let Err(error) = head::check(&request) {
+        if let Err(error) = self.check_user(&request).and_then(|()| head::check(&request)) {
             self.server.counters.count_response(None, error.status.as_u16(), error.kind);
             return Ok(closing(error.into_response(), version));
         }
@@ -179,7 +194,9 @@ impl Client<'_> {
 
         let body_length = request.body().size_hint().exact();
         let takes_body = matches!(*request.method(), Method::PUT | Method::POST);
-        request.extensions_mut().insert(self.connection.clone());
+        if let Some(connection) = &self.connection {
+            request.extensions_mut().insert(connection.clone());
+        }
         let mut response = route(self.server, request).await?;
 
         // An unread or chunked body could smuggle another request, so close the connection.
@@ -189,7 +206,8 @@ impl Client<'_> {
             Some(_) => takes_body && response.status().is_success(),
             None => false,
         };
-        if !is_body_consumed || version != Version::HTTP_11 {
+        let is_stranger = matches!(self.admission, Admission::Stranger);
+        if !is_body_consumed || version != Version::HTTP_11 || is_stranger {
             return Ok(closing(response, version));
         }
 
@@ -198,10 +216,18 @@ impl Client<'_> {
         Ok(response)
     }
 
+    /// Refuses a stranger, except for the pages that monitoring needs.
+    fn check_user(&self, request: &Request<Incoming>) -> Result<(), HttpError> {
+        let Admission::Stranger = self.admission else { return Ok(()) };
+        let is_public = matches!(*request.method(), Method::GET | Method::HEAD)
+            && matches!(request.uri().path(), "/healthz" | "/metrics");
+        if is_public { Ok(()) } else { Err(HttpError::other_user()) }
+    }
+
     /// Returns false if the connection is reserved for other nodes, and the request is not from
     /// one. If it is from one, marks the connection as a peer's.
     fn try_admit(&self, request: &Request<Incoming>) -> bool {
-        let Some(is_peer) = &self.is_peer else { return true };
+        let Admission::PeerOnly(is_peer) = &self.admission else { return true };
         let is_from_peer =
             request.method() == Method::POST && request.uri().path().starts_with("/peer/");
         if is_from_peer {

@@ -29,6 +29,8 @@ named_enum! {
         ForeignHost = "foreign_host",
         /// The request is cross-origin.
         ForeignOrigin = "foreign_origin",
+        /// The connection is not from a user that the node serves.
+        OtherUser = "other_user",
     }
 }
 

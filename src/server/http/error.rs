@@ -10,6 +10,7 @@ use super::counters::HostileKind;
 use super::{ISOLATION_HEADERS, JSON};
 use crate::command::Hints;
 use crate::command::render::json;
+use crate::engine::live::connecting::OtherUser;
 use crate::engine::live::messages::{ErrorReply, encode};
 
 /// The response to a request that has failed.
@@ -59,6 +60,7 @@ impl HttpError {
                 (StatusCode::MISDIRECTED_REQUEST, "use `127.0.0.1`, `[::1]` or `localhost`")
             }
             HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),
+            HostileKind::OtherUser => (StatusCode::FORBIDDEN, USER_REMEDY),
             HostileKind::SlowHead | HostileKind::SlowBody | HostileKind::SlowReader => {
                 (StatusCode::REQUEST_TIMEOUT, "send the request without pausing")
             }
@@ -76,6 +78,13 @@ impl HttpError {
 
     pub fn foreign_origin() -> HttpError {
         HttpError::hostile(HostileKind::ForeignOrigin, "cross-origin requests are not allowed")
+    }
+
+    /// Returns the response to a stranger. kvsim's clients know it by its status and its code.
+    pub fn other_user() -> HttpError {
+        let mut refusal = HttpError::hostile(HostileKind::OtherUser, &OtherUser.to_string());
+        refusal.error.code = Some(ErrorCode::AccessDenied);
+        refusal
     }
 
     pub fn with_kind(self, kind: HostileKind) -> HttpError {
@@ -141,3 +150,5 @@ impl IntoResponse for HttpError {
 }
 
 const ORIGIN_REMEDY: &str = "send the request from a program, or type its URL into the browser";
+const USER_REMEDY: &str = "use nodes of your own on other ports, or ask the owner to start all \
+                           nodes with `--allow-other-users`";

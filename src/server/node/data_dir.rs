@@ -295,8 +295,15 @@ mod tests {
                 Some(directory.path().into()),
             );
             let config = ClusterConfig::default();
-            let settings =
-                NodeSettings { flags, data_dir, replicas: None, vnodes: None, config, is_alone };
+            let settings = NodeSettings {
+                flags,
+                data_dir,
+                replicas: None,
+                vnodes: None,
+                config,
+                is_alone,
+                users: crate::users::Users::All,
+            };
             let dir = NodeDir::open(&settings, None).unwrap();
             dir.open_node(
                 me,

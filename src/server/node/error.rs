@@ -5,6 +5,9 @@ use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
 use crate::command::Hints;
+use crate::engine::live::connecting::OtherUser;
+use crate::engine::live::other_ports;
+use crate::quoting::shell_word;
 
 /// An error from `kvsim node`.
 #[derive(Debug)]
@@ -13,6 +16,10 @@ pub enum NodeError {
     Cluster(Error),
     /// The port cannot be bound, or its threads cannot be started.
     Port(u16, std::io::Error),
+    /// Another user has the port. `directory` is this node's, if it has data.
+    PortOfOtherUser { port: u16, directory: Option<String> },
+    /// The node to join through belongs to another user.
+    ContactOfOtherUser { address: String },
     /// The node to join through does not answer.
     NoContact { address: String, why: String },
     /// `--join` names the port of the node itself.
@@ -44,6 +51,7 @@ error_with_diagnostic!(NodeError, Cluster(Error));
 
 impl NodeError {
     /// Describes the error for a user.
+    #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
     pub fn diagnostic(&self) -> Diagnostic {
         match self {
             Self::Cluster(error) => Hints::NODE.diagnose(error),
@@ -52,6 +60,19 @@ impl NodeError {
                 format!("cannot listen on port {port}: {why}"),
             )
             .hint("stop the process that uses it, or choose another port"),
+            Self::PortOfOtherUser { port, directory } => Diagnostic::new(
+                ErrorCode::CannotListen,
+                format!("cannot listen on port {port}: {OtherUser}"),
+            )
+            .hint(other_port_hint(directory.as_deref())),
+            Self::ContactOfOtherUser { address } => Diagnostic::new(
+                ErrorCode::AccessDenied,
+                format!("cannot join {address}: {OtherUser}"),
+            )
+            .hint(
+                "join a node of your own; to share a cluster, this node and all its members need \
+                 `--allow-other-users`",
+            ),
             Self::NoContact { address, why } => Diagnostic::new(
                 ErrorCode::NoAnswer,
                 format!("no node responds at {address} ({why})"),
@@ -134,6 +155,18 @@ impl NodeError {
             .hint("omit `--id`, or choose another `--data-dir`"),
         }
     }
+}
+
+/// Returns the way to another port. A node that has a `directory` must take it along, because the
+/// default one is named after the port.
+fn other_port_hint(directory: Option<&str>) -> String {
+    let Some(directory) = directory else { return other_ports::cluster_hint() };
+    let [port, ..] = other_ports::free_ports();
+    format!(
+        "move this node with `kvsim node {port} --data-dir {}`, and give `kvsim client` its new \
+         address in `--peers`",
+        shell_word(directory)
+    )
 }
 
 impl From<StorageError> for NodeError {

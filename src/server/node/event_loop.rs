@@ -118,6 +118,7 @@ impl NodeLoop {
         let mut peers = Peers {
             cluster: dir.cluster(),
             own_address: address.to_owned(),
+            users: dir.settings.users.clone(),
             links: BTreeMap::new(),
         };
         for peer in others {

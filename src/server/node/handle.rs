@@ -24,23 +24,26 @@ use crate::engine::live::messages::{
 use crate::engine::live::{Identity, is_node_address};
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Phase, Service};
+use crate::users::Users;
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]
 pub struct NodeHandle {
     pub phase: watch::Sender<Phase>,
     pub inputs: SyncSender<NodeInput>,
+    pub users: Users,
     budget: ByteBudget,
     empty: Arc<EmptyNode>,
 }
 
 impl NodeHandle {
     /// Returns the handle of a process that is starting, and the receiving end of its queue.
-    pub fn new(empty: EmptyNode) -> (NodeHandle, Receiver<NodeInput>) {
+    pub fn new(empty: EmptyNode, users: Users) -> (NodeHandle, Receiver<NodeInput>) {
         let (sender, receiver) = sync_channel(MAX_INPUTS);
         let handle = NodeHandle {
             phase: watch::Sender::new(Phase::Starting),
             inputs: sender,
+            users,
             budget: ByteBudget::new(MAX_QUEUED_BYTES),
             empty: Arc::new(empty),
         };
@@ -142,7 +145,9 @@ impl NodeHandle {
     ) -> Result<RpcResponse, Error> {
         let identity = Identity { cluster, node: Some(leader.node) };
         let address = leader.address.clone();
-        let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
+        let users = self.users.clone();
+        let forwarded =
+            tokio::task::spawn_blocking(move || rpc.forward(&users, &address, identity));
 
         // The RPC timeout is minutes long, so use gossip to detect a hung leader.
         let answer = tokio::select! {
@@ -177,7 +182,7 @@ fn forwarding_error(error: RpcError, address: &str) -> Error {
         RpcError::Refused(diagnostic) | RpcError::Malformed(diagnostic) => {
             Error::External(diagnostic)
         }
-        RpcError::OtherNode => no_leader(&why),
+        RpcError::OtherNode | RpcError::OtherUser => no_leader(&why),
         RpcError::Transport(error) if never_connected(&error).is_some() => no_leader(&why),
         RpcError::Transport(_) => unanswered(&why),
     }

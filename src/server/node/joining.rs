@@ -32,6 +32,7 @@ use crate::engine::live::Identity;
 use crate::engine::live::messages::{ClusterId, Decision, JoinResponse, Rpc, RpcRequest};
 use crate::quoting::shell_word;
 use crate::server::service::Phase;
+use crate::users::Users;
 
 /// A process that is looking for its identity.
 pub struct Startup<'a> {
@@ -145,7 +146,7 @@ impl Startup<'_> {
             // A member has this exact name, so it may be this node. Check that after any refusal,
             // because a cluster that misses this node may be unable to elect a leader.
             if matches!(error, RpcError::Refused(_))
-                && matches!(find_member(contact, &name), Ok(Some(_)))
+                && matches!(find_member(&self.settings.users, contact, &name), Ok(Some(_)))
             {
                 let is_ephemeral = self.settings.data_dir.is_none();
                 return Err(NodeError::NameTaken { name, address: contact.into(), is_ephemeral });
@@ -161,6 +162,7 @@ impl Startup<'_> {
                 }
                 RpcError::Refused(_) | RpcError::Malformed(_) => JOIN_TIMEOUT,
                 RpcError::Transport(_) | RpcError::OtherNode => CONTACT_TIMEOUT,
+                RpcError::OtherUser => Duration::ZERO,
             };
             if !is_transient(&error) || attempts.clock.elapsed() >= timeout {
                 return Err(join_error(error, contact));
@@ -184,6 +186,11 @@ impl Startup<'_> {
                     let directory = self.settings.location();
                     return Err(NodeError::OtherCluster { address: contact.clone(), directory });
                 }
+                Err(error @ RpcError::OtherUser)
+                    if self.settings.flags.join.as_ref() == Some(contact) =>
+                {
+                    return Err(join_error(error, contact));
+                }
                 Err(error) if is_transient(&error) => attempts.pause(contact, &error),
                 Err(error) => return Err(join_error(error, contact)),
             }
@@ -204,13 +211,20 @@ impl Startup<'_> {
             replicas: self.settings.replicas,
             vnodes: self.settings.vnodes,
         });
-        JoinAttempts { rpc, cluster, clock: MonotonicClock::start(), logged: BTreeSet::new() }
+        JoinAttempts {
+            rpc,
+            users: self.settings.users.clone(),
+            cluster,
+            clock: MonotonicClock::start(),
+            logged: BTreeSet::new(),
+        }
     }
 }
 
 /// A request to join, which may have to be sent many times.
 struct JoinAttempts {
     rpc: Rpc,
+    users: Users,
     cluster: Option<Identity>,
     /// Started at the first attempt.
     clock: MonotonicClock,
@@ -220,7 +234,7 @@ struct JoinAttempts {
 
 impl JoinAttempts {
     fn send(&self, contact: &str) -> Result<JoinResponse, RpcError> {
-        self.rpc.send(contact, self.cluster)
+        self.rpc.send(&self.users, contact, self.cluster)
     }
 
     /// Waits before the next attempt, after `contact` has failed with `error`.
@@ -246,7 +260,7 @@ fn is_transient(error: &RpcError) -> bool {
         RpcError::Refused(refusal) => {
             refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code))
         }
-        RpcError::Transport(_) | RpcError::OtherNode => true,
+        RpcError::Transport(_) | RpcError::OtherNode | RpcError::OtherUser => true,
         RpcError::Malformed(_) => false,
     }
 }
@@ -257,6 +271,7 @@ fn join_error(error: RpcError, contact: &str) -> NodeError {
         // Omit "Nothing was changed" from the error, because a joining node has no data.
         RpcError::Refused(refusal) => NodeError::Refused(refusal.unchanged_if(false)),
         RpcError::Malformed(problem) => NodeError::Refused(problem),
+        RpcError::OtherUser => NodeError::ContactOfOtherUser { address: contact.to_owned() },
         RpcError::Transport(_) | RpcError::OtherNode => {
             NodeError::NoContact { address: contact.to_owned(), why: error.to_string() }
         }
@@ -276,8 +291,8 @@ fn reclaim_identity(
     contact: &str,
     address: &str,
 ) -> Result<bool, NodeError> {
-    let member =
-        find_member(contact, &settings.name()).map_err(|error| join_error(error, contact))?;
+    let member = find_member(&settings.users, contact, &settings.name())
+        .map_err(|error| join_error(error, contact))?;
     let Some(member) = member else { return Ok(false) };
 
     let mut addresses = AddressBook::default();
@@ -296,8 +311,8 @@ fn reclaim_identity(
 }
 
 /// Asks `contact` for the member with exactly this name.
-fn find_member(contact: &str, name: &str) -> Result<Option<JoinResponse>, RpcError> {
-    Rpc::new(RpcRequest::Identify { name: name.to_owned() }).send(contact, None)
+fn find_member(users: &Users, contact: &str, name: &str) -> Result<Option<JoinResponse>, RpcError> {
+    Rpc::new(RpcRequest::Identify { name: name.to_owned() }).send(users, contact, None)
 }
 
 /// Fetches current addresses for a restarting node, and checks that it is not already running
@@ -316,8 +331,9 @@ fn find_peers(
     let (sender, responses) = channel();
     for contact in contacts {
         let sender = sender.clone();
+        let users = settings.users.clone();
         thread::spawn(move || {
-            let response = request_addresses(&contact, cluster);
+            let response = request_addresses(&users, &contact, cluster);
             let _ = sender.send((response, contact));
         });
     }
@@ -342,7 +358,7 @@ fn find_peers(
     // If the node has moved, its earlier process may still run at the old address.
     if let Some(old) = addresses.get(id)
         && old.address != own_address
-        && is_running_at(&old.address, Identity { node: Some(id), ..cluster })
+        && is_running_at(&settings.users, &old.address, Identity { node: Some(id), ..cluster })
     {
         return Err(NodeError::Running {
             name: old.name.clone(),
@@ -359,8 +375,12 @@ fn find_peers(
 }
 
 /// Asks the node at `address` for its address book. The node must match `identity`.
-fn request_addresses(address: &str, identity: Identity) -> Result<Vec<PeerAddr>, RpcError> {
-    Rpc::new(RpcRequest::Peers).send(address, Some(identity))
+fn request_addresses(
+    users: &Users,
+    address: &str,
+    identity: Identity,
+) -> Result<Vec<PeerAddr>, RpcError> {
+    Rpc::new(RpcRequest::Peers).send(users, address, Some(identity))
 }
 
 /// Returns true if a contact's `response` contradicts `--recover alone`, by which the operator says
@@ -380,14 +400,14 @@ fn proves_member_exists(response: &Result<Vec<PeerAddr>, RpcError>) -> bool {
     clippy::disallowed_methods,
     reason = "only trying again can find a process that is starting"
 )]
-fn is_running_at(address: &str, node: Identity) -> bool {
+fn is_running_at(users: &Users, address: &str, node: Identity) -> bool {
     for attempt in 0..DUPLICATE_TRIES {
         if attempt > 0 {
             thread::sleep(RETRY_DELAY);
         }
-        match request_addresses(address, node) {
+        match request_addresses(users, address, node) {
             Ok(_) | Err(RpcError::Refused(_) | RpcError::Malformed(_)) => return true,
-            Err(RpcError::Transport(_) | RpcError::OtherNode) => {}
+            Err(RpcError::Transport(_) | RpcError::OtherNode | RpcError::OtherUser) => {}
         }
     }
     false
@@ -401,9 +421,9 @@ fn is_running_at(address: &str, node: Identity) -> bool {
 pub fn poll_contact(contact: &str, cluster: u64, node: &NodeHandle) {
     let cluster = Identity { cluster, node: None };
     let peers = loop {
-        match request_addresses(contact, cluster) {
+        match request_addresses(&node.users, contact, cluster) {
             Ok(peers) => break peers,
-            Err(RpcError::OtherNode) => return,
+            Err(RpcError::OtherNode | RpcError::OtherUser) => return,
             Err(RpcError::Transport(_) | RpcError::Refused(_) | RpcError::Malformed(_)) => {
                 thread::sleep(RETRY_DELAY)
             }

@@ -22,14 +22,17 @@ use log::warn;
 use tokio::sync::OwnedSemaphorePermit;
 use ureq::Agent;
 
+use crate::engine::live::connecting::OtherUser;
 use crate::engine::live::{Identity, NodeRequest, sender_agent};
 use crate::server::limits::ByteBudget;
+use crate::users::Users;
 
 /// The other nodes whose addresses are known.
 pub struct Peers {
     pub cluster: u64,
     /// The address that this node advertises.
     pub own_address: String,
+    pub users: Users,
     pub links: BTreeMap<NodeId, PeerLink>,
 }
 
@@ -57,7 +60,7 @@ impl Peers {
 
         let (queue, receiver) = sync_channel(MAX_QUEUED_BATCHES);
         let identity = Identity { cluster: self.cluster, node: Some(node) };
-        let agent = sender_agent(TIMEOUT, &self.own_address);
+        let agent = sender_agent(TIMEOUT, &self.users, &self.own_address);
         let thread = thread::spawn(move || deliver(&agent, &receiver, &peer, identity));
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         // This drops the link to the old address, whose thread then ends.
@@ -101,7 +104,7 @@ impl Peers {
 
 /// Posts queued frames to a peer until the queue is closed. Repeated rejections are printed once.
 fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity) {
-    let mut last_status = ACCEPTED;
+    let mut last_rejection = None;
     while let Ok((mut batch, _)) = queue.recv() {
         // Send whatever else is queued in the same request.
         while batch.len() < BATCH_BYTES
@@ -110,27 +113,29 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
             batch.extend_from_slice(&more);
         }
 
-        let Ok(status) = post(agent, &peer.address, identity, batch) else {
+        let result = post(agent, &peer.address, identity, batch);
+        if result.is_err() {
             // Drop the backlog too, because it is stale by now.
             queue.try_iter().for_each(drop);
-            continue;
-        };
-
-        // Warn about a rejection only when the status changes.
-        if status == last_status {
-            continue;
         }
-        last_status = status;
-
-        let why = match status {
-            400 => {
+        let rejection = match result {
+            Ok(400) => Some(
                 "it cannot decode this node's messages, so run the same version of kvsim on all \
                  nodes"
-            }
-            421 => "a different node is listening at that address",
-            _ => continue,
+                    .to_owned(),
+            ),
+            Ok(421) => Some("a different node is listening at that address".to_owned()),
+            Ok(_) => None,
+            Err(error) if OtherUser::is_cause_of(&error) => Some(OtherUser.to_string()),
+            Err(_) => continue,
         };
-        warn!("cannot reach node {} at {}: {why}", peer.name, peer.address);
+
+        if rejection != last_rejection
+            && let Some(why) = &rejection
+        {
+            warn!("cannot reach node {} at {}: {why}", peer.name, peer.address);
+        }
+        last_rejection = rejection;
     }
 }
 
@@ -153,8 +158,6 @@ fn post(
     Ok(response.status)
 }
 
-/// The status for a batch that was accepted.
-const ACCEPTED: u16 = 204;
 /// The errors of a connection that the other side has closed.
 const CLOSED: [ErrorKind; 4] = [
     ErrorKind::UnexpectedEof,
@@ -179,6 +182,7 @@ mod tests {
     use crate::engine::live::peer_agent;
 
     const NODE: Identity = Identity { cluster: 0xc1, node: Some(NodeId(3)) };
+    const ACCEPTED: u16 = 204;
     const LONG_TIMEOUT: Duration = Duration::from_secs(60);
     const ANSWER: &[u8] = b"HTTP/1.1 204 No Content\r\ndate: now\r\n\r\n";
 
@@ -220,7 +224,7 @@ mod tests {
             }
         });
 
-        let agent = peer_agent(LONG_TIMEOUT);
+        let agent = peer_agent(LONG_TIMEOUT, &Users::All);
         for batch in BATCHES {
             assert_eq!(post(&agent, &address, NODE, batch.to_vec()).unwrap(), ACCEPTED);
         }
@@ -240,7 +244,7 @@ mod tests {
             }
         });
 
-        let agent = peer_agent(LONG_TIMEOUT);
+        let agent = peer_agent(LONG_TIMEOUT, &Users::All);
         let send = |batch: &str| post(&agent, &address, NODE, batch.into());
         assert_eq!(["1", "2", "3"].map(|batch| send(batch).unwrap()), [204, 400, 204]);
         peer.join().unwrap();
@@ -258,7 +262,7 @@ mod tests {
             }
         });
 
-        let agent = peer_agent(LONG_TIMEOUT);
+        let agent = peer_agent(LONG_TIMEOUT, &Users::All);
         assert!(post(&agent, &address, NODE, "1".into()).is_err());
         assert_eq!(post(&agent, &address, NODE, "2".into()).unwrap(), ACCEPTED);
         peer.join().unwrap();
@@ -267,7 +271,7 @@ mod tests {
     #[test]
     fn silent_peer_times_out() {
         let (_listener, address) = listener();
-        let agent = peer_agent(Duration::from_millis(50));
+        let agent = peer_agent(Duration::from_millis(50), &Users::All);
         // The larger batch does not fit into the buffers of the sockets, so it times out while it
         // is sent.
         for length in [1, 16 << 20] {
@@ -294,8 +298,15 @@ mod tests {
         log::set_logger(&Capture).unwrap();
         log::set_max_level(log::LevelFilter::Warn);
 
-        let (mut peers, node) =
-            (Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new() }, NodeId(2));
+        let (mut peers, node) = (
+            Peers {
+                cluster: 1,
+                own_address: String::new(),
+                users: Users::All,
+                links: BTreeMap::new(),
+            },
+            NodeId(2),
+        );
         let since = kvsim_core::types::Time(0);
         peers.set_address(PeerAddr {
             node,

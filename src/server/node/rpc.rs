@@ -8,15 +8,19 @@ use std::time::Duration;
 use kvsim_sim::api::{AdminCommand, Diagnostic};
 use serde::de::DeserializeOwned;
 
+use crate::engine::live::connecting::OtherUser;
 use crate::engine::live::messages::{Rpc, RpcRequest, RpcResponse, encode};
 use crate::engine::live::{Identity, NodeRequest, peer_agent};
+use crate::users::Users;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
     #[error(transparent)]
-    Transport(#[from] ureq::Error),
+    Transport(ureq::Error),
     #[error("a different node is listening at that address")]
     OtherNode,
+    #[error("{OtherUser}")]
+    OtherUser,
     /// The node answered with this error.
     #[error("{0}")]
     Refused(Diagnostic),
@@ -25,21 +29,32 @@ pub enum RpcError {
     Malformed(Diagnostic),
 }
 
+impl From<ureq::Error> for RpcError {
+    fn from(error: ureq::Error) -> RpcError {
+        if OtherUser::is_cause_of(&error) {
+            RpcError::OtherUser
+        } else {
+            RpcError::Transport(error)
+        }
+    }
+}
+
 impl Rpc {
     pub fn new(request: RpcRequest) -> Rpc {
         Rpc { request, forwards: 0 }
     }
 
     /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node
-    /// may answer.
+    /// of the `users` may answer.
     pub fn send<T: DeserializeOwned>(
         &self,
+        users: &Users,
         address: &str,
         node: Option<Identity>,
     ) -> Result<T, RpcError> {
         let body = encode(self).to_string();
         let request = NodeRequest { body: body.into(), ..NodeRequest::new("POST", "/peer/join") };
-        let response = request.send(&peer_agent(self.timeout()), address, node)?;
+        let response = request.send(&peer_agent(self.timeout(), users), address, node)?;
         if !response.is_from(node) {
             return Err(RpcError::OtherNode);
         }
@@ -49,23 +64,28 @@ impl Rpc {
     }
 
     /// Forwards the request to the `leader` at `address`, and waits for the response.
-    pub fn forward(self, address: &str, leader: Identity) -> Result<RpcResponse, RpcError> {
+    pub fn forward(
+        self,
+        users: &Users,
+        address: &str,
+        leader: Identity,
+    ) -> Result<RpcResponse, RpcError> {
         let rpc = Rpc { forwards: 1, ..self };
         let leader = Some(leader);
         // The JSON does not say which kind of response it is, so the request decides.
         Ok(match rpc.request {
             RpcRequest::Join { .. } | RpcRequest::Identify { .. } => {
-                RpcResponse::Joined(rpc.send(address, leader)?)
+                RpcResponse::Joined(rpc.send(users, address, leader)?)
             }
-            RpcRequest::Peers => RpcResponse::Peers(rpc.send(address, leader)?),
+            RpcRequest::Peers => RpcResponse::Peers(rpc.send(users, address, leader)?),
             RpcRequest::Change(AdminCommand::RemoveNodes { .. }) => {
-                RpcResponse::Removed(rpc.send(address, leader)?)
+                RpcResponse::Removed(rpc.send(users, address, leader)?)
             }
             RpcRequest::Change(AdminCommand::Repair | AdminCommand::ForceRepair) => {
-                RpcResponse::Repaired(rpc.send(address, leader)?)
+                RpcResponse::Repaired(rpc.send(users, address, leader)?)
             }
             RpcRequest::Change(AdminCommand::ClearData) => {
-                RpcResponse::Cleared(rpc.send(address, leader)?)
+                RpcResponse::Cleared(rpc.send(users, address, leader)?)
             }
             RpcRequest::Change(
                 command @ (AdminCommand::AddNode { .. } | AdminCommand::Restart { .. }),

@@ -8,10 +8,13 @@ use super::client::Talk;
 use super::world::{self, Client, Node, World};
 
 /// Waits until `node` has answered a request on `route`, whether or not its client was still there.
+/// If the connection was closed before the node accepted it, it has no owner, and so the request is
+/// refused before it has a route.
 fn await_response(node: Node, route: &str) {
+    let answers = [format!("\"{route}\""), r#"route="none",status="403""#.to_owned()];
     let metrics = || Client::new().ask(node, "GET", "/metrics", b"");
     world::patiently("the node has answered", || {
-        metrics().filter(|(_, text)| text.contains(&format!("\"{route}\"")))
+        metrics().filter(|(_, text)| answers.iter().any(|answer| text.contains(answer)))
     });
 }
 

@@ -22,6 +22,7 @@ use crate::engine::live::messages::{
     tests as samples,
 };
 use crate::server::service::{ClientConnection, KeyListing};
+use crate::users::Users;
 
 pub(super) const IDENTITY: Identity = Identity { cluster: 0xabc, node: Some(NodeId(7)) };
 
@@ -268,8 +269,12 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn start(options: HttpLimits) -> Server {
+        Server::start_for(Users::new(false).unwrap(), options)
+    }
+
+    pub(super) fn start_for(users: Users, options: HttpLimits) -> Server {
         let fake = Fake::new();
-        let endpoint = HttpServer::for_node(fake.clone(), options);
+        let endpoint = HttpServer::for_node(fake.clone(), users, options);
         let counters = Arc::clone(&endpoint.counters);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();

@@ -567,3 +567,22 @@ fn request_smuggling_is_prevented() {
     let calls = server.fake.calls.lock().unwrap().clone();
     assert!(calls.iter().all(|call| !call.starts_with("delete")), "{calls:?}");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn stranger_gets_only_the_pages_without_keys() {
+    let Some(users) = crate::users::Users::others() else { return };
+    let server = Server::start_for(users, HttpLimits::default());
+    for (method, target, status) in [
+        ("GET", "/healthz", 200),
+        ("GET", "/metrics", 200),
+        ("POST", "/healthz", 403),
+        ("GET", "/kv/a", 403),
+        ("PUT", "/kv/a", 403),
+    ] {
+        let mut client = server.connect();
+        assert_eq!(client.ask(method, target, "", "").status, status, "{method} {target}");
+        assert!(client.is_closed(), "{method} {target}");
+    }
+    assert_eq!(server.counters.hostile(HostileKind::OtherUser), 3);
+}
