@@ -12,6 +12,7 @@ mod json_lines;
 mod lines;
 mod load;
 mod quotes;
+mod reads;
 mod spool;
 mod table;
 mod trace;
@@ -20,18 +21,16 @@ mod window;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
+use kvsim_core::types::Level;
 use kvsim_core::types::prose::list;
-use kvsim_core::types::{CacheMode, Level};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
-use kvsim_sim::api::{
-    Backend, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned, is_client_key,
-};
+use kvsim_sim::api::{Backend, NodeState, ReadReport, RequestOptions, Scanned, is_client_key};
 
 pub(super) use self::fill::fill;
 pub(super) use self::load::Load;
 pub(crate) use self::load::read_ahead;
+use self::reads::read_keys;
 pub(super) use self::trace::read_trace;
-use self::window::MAX_BYTES;
 use super::error::CommandError;
 use super::grammar::FileFormat;
 use super::numbers::counted;
@@ -209,44 +208,6 @@ pub(super) fn read_all(backend: &mut dyn Backend, options: &RequestOptions) {
     let (keys, _) = without_client_keys(found);
     // Ignore errors, because the user has already seen the result of the `dump`.
     let _ = read_keys(backend, &keys, options, &mut |_| {}, |_| Ok(()));
-}
-
-/// Reads `keys` in batches, and passes the replies to `on_read` in order.
-fn read_keys(
-    backend: &mut dyn Backend,
-    keys: &[Vec<u8>],
-    options: &RequestOptions,
-    progress: ProgressFn<'_>,
-    mut on_read: impl FnMut(ReadReport) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
-    // Reading every key through the caches would evict the values that clients use.
-    let options = RequestOptions { cache: CacheMode::Peek, ..options.clone() };
-    let mut done = 0;
-    let mut batch_size = 1;
-    while done < keys.len() {
-        if backend.must_stop() {
-            return Err(CommandError::stopped("dump", ", so no file was written"));
-        }
-
-        let batch = keys[done..].iter().take(batch_size);
-        let gets = batch.map(|key| KeyRequest::new(key, KeyAction::Get, &options));
-        let mut bytes = 0;
-        for reply in backend.call_batch(gets.collect::<Result<_, _>>()?) {
-            let read = reply?.into_read();
-            bytes += read.value.as_ref().map_or(0, |value| value.len());
-            on_read(read)?;
-            done += 1;
-            if (done as u64).is_multiple_of(KEYS_PER_REPORT) {
-                progress(Milestone::Dumped(done as u64, keys.len() as u64));
-            }
-        }
-
-        // Size the next batch to about `MAX_BYTES`. A scan does not report the sizes of values, so
-        // assume that the next ones are like these.
-        let mean_bytes = (bytes / batch_size).max(1);
-        batch_size = (MAX_BYTES / mean_bytes).clamp(1, backend.max_batch());
-    }
-    Ok(())
 }
 
 /// Returns true if some range of the ring has a replica among the `skipped` nodes, which are down,

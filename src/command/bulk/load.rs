@@ -6,6 +6,7 @@
 //! 3. Put the last row of each key.
 
 mod conflicts;
+mod puts;
 
 use std::io;
 use std::path::Path;
@@ -15,7 +16,6 @@ use kvsim_sim::api::{Error, RequestOptions};
 
 use super::input::{FileProblem, Input, Pair, Row, Rows};
 use super::spool::Spool;
-use super::window::{FailedPut, PutWindow};
 use super::{json_lines, lines, shown_name, table};
 use crate::command::error::{CommandError, keys_loaded};
 use crate::command::files::OpenFn;
@@ -24,8 +24,6 @@ use crate::command::numbers::grouped;
 use crate::command::response::{LoadReport, Milestone, ProgressFn};
 use crate::command::{CommandBackend, Hints, units};
 
-/// Rows between progress reports.
-const ROWS_PER_REPORT: u64 = 500;
 /// The check ends at this many bad rows, because a pipe may never end.
 const MAX_BAD_ROWS: u64 = 1_000;
 /// The memory that the simulator may need for one file, by the estimate of [`memory_for`].
@@ -60,7 +58,7 @@ impl Load<'_> {
         if !self.overwrites {
             conflicts::check(self, backend, &mut spool, progress)?;
         }
-        let puts = self.put_all(backend, &mut spool, progress)?;
+        let puts = puts::put_all(self, backend, &mut spool, progress)?;
 
         let mut notes = file.notes();
         if spool.rows() > spool.keys() {
@@ -143,60 +141,6 @@ impl Load<'_> {
                     cause = cause.hint(BAD_KEY_HINT);
                 }
                 Err(self.refuse_row(line, &count, cause))
-            }
-        }
-    }
-
-    /// Puts the last row of each key. Stops at the first that fails, so that "n keys" always means
-    /// the first n.
-    fn put_all(
-        &self,
-        backend: &mut dyn CommandBackend,
-        spool: &mut Spool,
-        progress: ProgressFn<'_>,
-    ) -> Result<PutWindow, CommandError> {
-        let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
-            path: shown_name(self.path),
-            line: number,
-            keys,
-            last_sent,
-            cause,
-        };
-
-        let total = spool.keys();
-        let mut puts = PutWindow::default();
-        let mut last_line = 0;
-        let mut next_report = ROWS_PER_REPORT;
-        let mut spool_error = None;
-        for row in spool.last_rows().map_err(|error| self.spool_error(&error, 0))? {
-            let Pair { line, key, value, ttl } = match row {
-                Ok(_) if backend.must_stop() => break,
-                Ok(pair) => pair,
-                Err(error) => {
-                    spool_error = Some(error);
-                    break;
-                }
-            };
-            let options = RequestOptions { ttl: ttl.map(Into::into), ..self.options.clone() };
-            puts.put(backend, line, &key, &value, &options)
-                .map_err(|failed| put_error(failed, puts.acknowledged))?;
-            last_line = line;
-
-            if puts.acknowledged >= next_report {
-                next_report += ROWS_PER_REPORT;
-                progress(Milestone::Loaded(puts.acknowledged, total));
-            }
-        }
-
-        // Wait for the puts in flight even after a problem, so that the count of keys is exact.
-        puts.finish(backend).map_err(|failed| put_error(failed, puts.acknowledged))?;
-        match (spool_error, puts.acknowledged) {
-            (Some(error), keys) => Err(self.spool_error(&error, keys)),
-            (None, keys) if keys == total => Ok(puts),
-            (None, 0) => Err(stopped_early()),
-            (None, keys) => {
-                let detail = format!(" after line {last_line} ({})", keys_loaded(keys));
-                Err(CommandError::stopped("load", detail))
             }
         }
     }

@@ -5,10 +5,11 @@ use kvsim_core::types::{Diagnostic, ErrorCode, Key, Level, Value};
 use kvsim_sim::api::RequestOptions;
 
 use super::{Load, stopped_early};
+use crate::command::bulk::KEYS_PER_REPORT;
 use crate::command::bulk::input::Pair;
+use crate::command::bulk::reads::read_keys;
 use crate::command::bulk::spool::Spool;
 use crate::command::bulk::window::MAX_BYTES;
-use crate::command::bulk::{KEYS_PER_REPORT, read_keys};
 use crate::command::numbers::grouped;
 use crate::command::response::{Milestone, ProgressFn};
 use crate::command::{CommandBackend, CommandError, Hints, escape};
