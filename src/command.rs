@@ -34,6 +34,7 @@ pub mod grammar;
 pub mod help;
 pub(crate) mod hints;
 pub mod index;
+mod kept_file;
 pub mod latency;
 pub mod measures;
 pub(crate) mod node_list;
@@ -59,13 +60,12 @@ pub(crate) use availability::RealCluster;
 pub use backend::CommandBackend;
 pub use error::{CommandError, UsageError, Work};
 pub use execute::execute;
-pub(crate) use execute::{
-    admin_name, clients_ended, execute_with, repeat_dump, take_ended, time_progress,
-};
+pub(crate) use execute::{admin_name, clients_ended, execute_with, take_ended, time_progress};
 pub(crate) use files::FileAccess;
 pub use grammar::Command;
 pub(crate) use grammar::Effect;
 pub(crate) use hints::Hints;
+pub(crate) use kept_file::{CommandFile, KeptFile};
 pub use parse::{ParsedCommand, parse};
 pub(crate) use response::ProgressFn;
 pub use response::{Milestone, Response};

@@ -11,6 +11,7 @@ mod input;
 mod json_lines;
 mod lines;
 mod load;
+mod output;
 mod quotes;
 mod reads;
 mod spool;
@@ -18,24 +19,26 @@ mod table;
 mod trace;
 mod window;
 
-use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
 use kvsim_core::types::Level;
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{Backend, NodeState, ReadReport, RequestOptions, Scanned, is_client_key};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(super) use self::fill::fill;
 pub(super) use self::load::Load;
 pub(crate) use self::load::read_ahead;
+use self::output::not_written;
+pub(crate) use self::output::{Output, WriteFailure};
 use self::reads::read_keys;
 pub(super) use self::trace::read_trace;
 use super::error::CommandError;
 use super::grammar::FileFormat;
 use super::numbers::counted;
 use super::response::{DumpSize, Milestone, ProgressFn, Response};
-use super::{decoding, escape, files, formula, paths};
+use super::{decoding, escape, formula, paths};
 
 /// Keys between progress reports. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
@@ -63,38 +66,16 @@ fn format_record(
     })
 }
 
-/// Writes every key of the user to a new file, or for `-` into the response.
-///
-/// The file is renamed into place only when complete, so a partial dump is never mistaken for a
-/// full one.
+/// Writes every key of the user to the `output`.
 pub(super) fn dump(
     backend: &mut dyn Backend,
-    path: &Path,
+    output: &mut Output,
     format: Option<FileFormat>,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    let file_name = shown_name(path);
-    let file_error = |problem: &str, remedy| {
-        CommandError::file(&file_name, problem, "no file was written", remedy)
-    };
-    let write_error = |error: io::Error| match error.kind() {
-        ErrorKind::AlreadyExists => file_error("the file already exists", "choose another name"),
-        ErrorKind::NotFound => file_error("its directory does not exist", "check the path"),
-        _ => file_error(&error.to_string(), "check the name, the permissions and the free space"),
-    };
-
-    if format.is_none()
-        && let Some(remedy) = unsupported_format_hint(path)
-    {
-        return Err(file_error("kvsim cannot write this format", remedy));
-    }
-
-    // Refuse an existing file before reading any key. The final rename checks again.
-    let is_stream = paths::is_stream(path);
-    if !is_stream && path.symlink_metadata().is_ok() {
-        return Err(write_error(ErrorKind::AlreadyExists.into()));
-    }
+    let path = output.path().to_owned();
+    let file_error = |problem: &str, remedy| not_written(&path, problem, remedy);
 
     // List the keys. The scan skips the nodes that are down.
     let scanned = backend.scan()?;
@@ -111,65 +92,31 @@ pub(super) fn dump(
     }
 
     let (keys, client_keys) = without_client_keys(found);
-    if is_stream {
-        // Hold the output back, because a pipe reader could not detect a truncated dump.
-        let spool_error = |error: io::Error| {
-            let problem = format!("its lines cannot be kept in a temporary file ({error})");
-            file_error(&problem, "dump to a file, or set `TMPDIR` to a directory with enough space")
-        };
-        let mut spool = BufWriter::new(super::spool::Spool::default());
-        let size = write_lines(backend, keys, &file_name, format, options, progress, |line| {
-            spool.write_all(line).map_err(spool_error)
-        })?;
-        spool.flush().map_err(spool_error)?;
-        let lines = spool.get_ref().since(0);
-        return Ok(Response::Dumped { size, client_keys, omitted, lines: Some(lines), notes });
+    let size = write_lines(backend, keys, output, format, options, progress)?;
+
+    // A file must not outlive the writes that it shows. Printing syncs them by itself.
+    if !paths::is_stream(&path) {
+        backend.sync()?;
     }
-
-    let mut file = BufWriter::new(files::temporary_beside(path).map_err(write_error)?);
-    let size = write_lines(backend, keys, &file_name, format, options, progress, |line| {
-        file.write_all(line).map_err(write_error)
-    })?;
-
-    // The dump must not outlive the writes that it shows.
-    backend.sync()?;
-    // Fsync before renaming, or a power loss could leave a partial dump at `path`.
-    let file = file.into_inner().map_err(|error| write_error(error.into_error()))?;
-    file.as_file().sync_all().map_err(write_error)?;
-    file.persist_noclobber(path).map_err(|error| write_error(error.error))?;
-    files::sync_name(path)?;
-    Ok(Response::Dumped { size, client_keys, omitted, lines: None, notes })
+    let lines = output.finish()?;
+    Ok(Response::Dumped { size, client_keys, omitted, lines, notes })
 }
 
-/// Returns a hint if the extension promises a well-known format that `dump` does not write.
-fn unsupported_format_hint(path: &Path) -> Option<&'static str> {
-    match path.extension()?.to_ascii_lowercase().to_str()? {
-        "json" => Some("dump to a .jsonl file, which has one JSON object per line"),
-        "xlsx" | "xls" | "ods" => Some("dump to a .csv file, which spreadsheets open"),
-        "xml" | "html" | "yaml" | "yml" | "toml" | "pdf" | "parquet" | "sql" | "sqlite" | "rdb"
-        | "zip" | "tar" | "gz" | "bz2" | "xz" | "zst" => {
-            Some("dump to a .tsv, .csv or .jsonl file")
-        }
-        _ => None,
-    }
-}
-
-/// Passes the header of the format to `write`, and then the line of each key that has a value.
+/// Writes the header of the format, and then the line of each key that has a value.
 fn write_lines(
     backend: &mut dyn Backend,
     keys: Vec<Vec<u8>>,
-    file_name: &str,
+    output: &mut Output,
     format: Option<FileFormat>,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
-    mut write: impl FnMut(&[u8]) -> Result<(), CommandError>,
 ) -> Result<DumpSize, CommandError> {
     let header: &[u8] = match format {
         Some(FileFormat::Csv) => b"key,value\n",
         Some(FileFormat::Tsv) => b"key\tvalue\n",
         Some(FileFormat::JsonLines) | None => b"",
     };
-    write(header)?;
+    output.write(header)?;
 
     let mut size = DumpSize { bytes: header.len() as u64, ..DumpSize::default() };
     read_keys(backend, &keys, options, progress, |read| {
@@ -180,14 +127,10 @@ fn write_lines(
         let line = format_record(format, &read, value, &mut size.guarded).map_err(|what| {
             let key = escape::abbreviated(&read.key);
             let problem = format!("this format cannot hold the {what} of '{key}'");
-            CommandError::file(
-                file_name,
-                &problem,
-                "no file was written",
-                "dump to a .tsv file, without `--as`",
-            )
+            not_written(output.path(), &problem, "dump to a .tsv file, without `--as`")
         })?;
-        write(&line)?;
+        output.write(&line)?;
+        size.hash = xxh3_64_with_seed(value, xxh3_64_with_seed(&read.key, size.hash));
         size.keys += 1;
         if read.ttl.is_some() {
             size.ttls += 1;
@@ -196,18 +139,6 @@ fn write_lines(
         Ok(())
     })?;
     Ok(size)
-}
-
-/// Reads every key as [`dump`] does, but writes no file. A replay of the session runs this in place
-/// of a `dump`.
-pub(super) fn read_all(backend: &mut dyn Backend, options: &RequestOptions) {
-    let Ok(Scanned { found, skipped, is_rebalancing, .. }) = backend.scan() else { return };
-    if is_rebalancing || has_unreadable_range(backend, &skipped, options) {
-        return;
-    }
-    let (keys, _) = without_client_keys(found);
-    // Ignore errors, because the user has already seen the result of the `dump`.
-    let _ = read_keys(backend, &keys, options, &mut |_| {}, |_| Ok(()));
 }
 
 /// Returns true if some range of the ring has a replica among the `skipped` nodes, which are down,

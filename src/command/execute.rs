@@ -28,8 +28,8 @@ use super::response::{
 };
 use super::settings::{Override, SETTINGS};
 use super::{
-    Command, CommandBackend, CommandError, Hints, Response, UsageError, Work, bulk, escape, faults,
-    transaction,
+    Command, CommandBackend, CommandError, CommandFile, Hints, Response, UsageError, Work, bulk,
+    escape, faults, transaction,
 };
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
@@ -51,14 +51,15 @@ pub fn execute(
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    execute_with(backend, command, &files::open_input, progress)
+    let mut file = CommandFile { open_input: &files::open_input, is_replay: false, kept: None };
+    execute_with(backend, command, &mut file, progress)
 }
 
-/// Like [`execute`], but opens the file that the command reads with `open_input`.
+/// Like [`execute`], but the command reaches the file that it names through `file`.
 pub(crate) fn execute_with(
     backend: &mut dyn CommandBackend,
     command: Command,
-    open_input: OpenFn<'_>,
+    file: &mut CommandFile,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     // Running the command consumes it, so first take what is needed afterwards.
@@ -70,7 +71,7 @@ pub(crate) fn execute_with(
         None => key_change_of(&command).cloned(),
     };
 
-    let result = dispatch(backend, command, current_transaction, open_input, progress);
+    let result = dispatch(backend, command, current_transaction, file, progress);
     if let Some(sender) = sender {
         record_sender(backend, &sender);
     }
@@ -93,7 +94,7 @@ fn dispatch(
     backend: &mut dyn CommandBackend,
     command: Command,
     current_transaction: Option<String>,
-    open_input: OpenFn<'_>,
+    file: &mut CommandFile,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     if current_transaction.is_some()
@@ -107,7 +108,7 @@ fn dispatch(
             Some(name) => transaction::take_step(backend, name, command),
             None => access_keys(backend, command).map_err(CommandError::from),
         },
-        Command::Bulk(command) => access_in_bulk(backend, command, open_input, progress),
+        Command::Bulk(command) => access_in_bulk(backend, command, file, progress),
         Command::Transaction(command) => transaction::control(backend, command),
         Command::Inspect(InspectCommand::KeysOn { name })
             if !backend.node_names().contains(&name) =>
@@ -116,9 +117,9 @@ fn dispatch(
         }
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
-        Command::Fault(command) => faults::execute(backend, command, open_input),
+        Command::Fault(command) => faults::execute(backend, command, file.open_input),
         Command::Simulator(command) => match backend.simulator() {
-            Some(cluster) => simulate(cluster, command, open_input, progress),
+            Some(cluster) => simulate(cluster, command, file.open_input, progress),
             None => {
                 let servers = backend.servers().map_err(|_| unsupported("virtual time"))?;
                 pass_real_time(servers, command, progress)
@@ -164,12 +165,6 @@ fn key_change_of(command: &Command) -> Option<&KeyChange> {
         | Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.change(),
         _ => None,
     }
-}
-
-/// Sends the reads of a `dump` again, and writes no file.
-pub(crate) fn repeat_dump(backend: &mut dyn CommandBackend, options: &RequestOptions) {
-    bulk::read_all(backend, options);
-    record_sender(backend, &RequestSender::ManyKeys);
 }
 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies
@@ -275,20 +270,19 @@ pub(super) fn get(
 fn access_in_bulk(
     backend: &mut dyn CommandBackend,
     command: BulkCommand,
-    open_input: OpenFn<'_>,
+    file: &mut CommandFile,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
         BulkCommand::Load { path, layout, options, overwrites } => {
             let load = bulk::Load { path: &path, layout: &layout, options: &options, overwrites };
-            load.run(backend, open_input, progress).map(Response::Loaded)
+            load.run(backend, file.open_input, progress).map(Response::Loaded)
         }
         BulkCommand::Fill { keys, options, overwrites } => {
             bulk::fill(backend, keys, overwrites, &options, progress)
         }
-        BulkCommand::Dump { path, format, options } => {
-            bulk::dump(backend, &path, format, &options, progress)
-        }
+        BulkCommand::Dump { path, format, options } => file
+            .write(&path, format, |output| bulk::dump(backend, output, format, &options, progress)),
         BulkCommand::Keys { prefix } => {
             let mut scanned = backend.scan()?;
             scanned.found.retain(|key| key.starts_with(&prefix));

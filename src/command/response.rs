@@ -467,6 +467,9 @@ pub struct DumpSize {
     /// The number of cells that gained an apostrophe, so that no spreadsheet runs them.
     #[serde(skip)]
     pub guarded: u64,
+    /// A hash of the keys and values, by which a replay tells whether it has read the same.
+    #[serde(skip)]
+    pub hash: u64,
     /// The bytes of all lines.
     #[serde(skip)]
     pub bytes: u64,

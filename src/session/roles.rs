@@ -76,7 +76,7 @@ impl Roles {
     }
 
     /// Replaces `name` with the name of a node, if it is a role.
-    pub fn resolve_name(
+    fn resolve_name(
         &self,
         name: &mut String,
         backend: &mut dyn CommandBackend,

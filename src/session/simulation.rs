@@ -48,12 +48,12 @@ use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{Drawing, SaveTarget, SessionExport};
 use super::{CtrlC, Session};
-use crate::command::grammar::{BulkCommand, JournalCommand, SimulatorCommand};
+use crate::command::grammar::{JournalCommand, SimulatorCommand};
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::settings::{self, Overrides};
 use crate::command::{
-    self, Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
-    UsageError,
+    self, Command, CommandBackend, CommandError, CommandFile, CommandResult, Effect, ParsedCommand,
+    Response, UsageError,
 };
 use crate::page::svg;
 
@@ -310,8 +310,10 @@ impl Simulation {
             Some(_) => inputs::reopen(early_input.clone()),
             None => self.journal.inputs.open(path),
         };
+        let mut file = CommandFile { open_input: &open_input, is_replay: false, kept: None };
         let result =
-            self.player.play_command(&mut entry, &command, effect, &open_input, &mut on_progress);
+            self.player.play_command(&mut entry, &command, effect, &mut file, &mut on_progress);
+        entry.file = file.kept;
         let input = early_input.or_else(|| self.journal.inputs.finish());
         let has_run_events = self.cluster().inspect().event_hash() != hash_before;
         let has_taken_time = entry.outcome.ended != entry.outcome.began;
@@ -320,7 +322,7 @@ impl Simulation {
         if let Err(error) = &result
             && !has_run_events
             && !has_taken_time
-            && never_started(error, &command, &entry, effect, opens_file)
+            && never_started(error, &entry, effect, opens_file)
         {
             // A replay would not meet the same Ctrl-C or file error, so it must skip the command.
             // It only repeats the harm that the failure did to a transaction.
@@ -328,10 +330,6 @@ impl Simulation {
                 Some(step) => Action::Spoil(step),
                 None => Action::Nothing,
             };
-            entry.answer = self.capture(&result);
-        } else if let Command::Bulk(BulkCommand::Dump { options, .. }) = command {
-            // A replay repeats the reads of a `dump`, but must not write its file again.
-            entry.action = Action::ReadAll(options);
             entry.answer = self.capture(&result);
         } else {
             entry.action = Action::Execute(command, effect);
@@ -684,24 +682,18 @@ impl Simulation {
 
 /// Returns true if Ctrl-C or a problem with its file kept the command of `entry` from starting.
 /// The caller has checked that no event ran and no time passed.
-fn never_started(
-    error: &CommandError,
-    command: &Command,
-    entry: &Entry,
-    effect: Effect,
-    opens_file: bool,
-) -> bool {
+fn never_started(error: &CommandError, entry: &Entry, effect: Effect, opens_file: bool) -> bool {
     if let CommandError::Stopped { .. } = error {
         // If the entry notes where Ctrl-C struck, a replay can run the command and stop it there
         // too. An inspection has no effect to repeat.
         return entry.stop.is_none() || effect == Effect::Looks;
     }
-    // The replay of a `dump` only reads, and would not repeat the failure's harm to a transaction.
-    if let Command::Bulk(BulkCommand::Dump { .. }) = command {
-        return true;
+    match error.code() {
+        Some(ErrorCode::Usage | ErrorCode::StepFailed) => opens_file,
+        // Once the file is open, the cause may be the cluster, and another shape may succeed.
+        Some(ErrorCode::File) => entry.file.is_none(),
+        _ => false,
     }
-    opens_file
-        && matches!(error.code(), Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed))
 }
 
 /// Stores the settings that the `entries` have changed, with their values in `config`. A replay

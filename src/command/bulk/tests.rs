@@ -1,4 +1,4 @@
-use std::fs;
+use std::{fs, io};
 
 use kvsim_core::types::{Duration, Key};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::input::Input;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
+use super::window::MAX_BYTES;
 use super::*;
 use crate::command::CommandBackend;
 use crate::command::execute::{get, put};
@@ -13,7 +14,7 @@ use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
 use crate::command::response::LoadReport;
 use crate::command::spool::SpoolReader;
-use crate::command::units;
+use crate::command::{files, units};
 
 mod checks;
 mod saved_files;
@@ -28,6 +29,16 @@ fn cluster() -> Cluster {
 /// Loads a file with this content into a new cluster.
 fn loaded(content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
     loaded_as(None, content)
+}
+
+fn dump(
+    backend: &mut dyn Backend,
+    path: &Path,
+    format: Option<FileFormat>,
+    options: &RequestOptions,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    super::dump(backend, &mut Output::create(path, format)?, format, options, progress)
 }
 
 fn bytes_of(mut lines: SpoolReader) -> Vec<u8> {
@@ -472,7 +483,7 @@ fn large_values_are_read_one_at_a_time() {
             put(&mut cluster, &[key], vec![0; bytes].into(), &options).unwrap();
         }
         let before = cluster.now();
-        read_all(&mut cluster, &options);
+        dump(&mut cluster, Path::new("-"), None, &options, &mut |_| {}).unwrap();
         cluster.now().since(before)
     };
     assert!(virtual_time(MAX_BYTES) > virtual_time(1) * 2);

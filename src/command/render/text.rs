@@ -265,7 +265,7 @@ fn listed_keys(out: &mut TextWriter, keys: &[Vec<u8>], client_keys: u64) {
 }
 
 fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
-    let DumpSize { keys, ttls, missing, guarded, bytes: size } = size;
+    let DumpSize { keys, ttls, missing, guarded, bytes: size, .. } = size;
     out.line(&format!("Dumped {} ({}).", counted(keys, "key"), bytes(size)));
     if client_keys > 0 {
         out.line(&format!(

@@ -20,12 +20,12 @@ use std::mem;
 use std::sync::Arc;
 
 use kvsim_core::types::{Duration, ErrorCode, Time};
-use kvsim_sim::api::{ClusterConfig, RequestOptions, Spoils};
+use kvsim_sim::api::{ClusterConfig, Spoils};
 
 use super::inputs::{Inputs, KeptInput};
 use super::narration::Narration;
 use crate::command::numbers::counted;
-use crate::command::{Command, CommandError, Effect, escape};
+use crate::command::{Command, CommandError, Effect, KeptFile, escape};
 use crate::session::input::{LostStep, Typed, entered_by};
 
 /// The commands of a session.
@@ -65,6 +65,8 @@ pub struct Entry {
     pub stop: Option<Stop>,
     /// The bytes that the action has read from a file or a pipe.
     pub input: Option<KeptInput>,
+    /// What the action has learnt from its file.
+    pub file: Option<KeptFile>,
     /// The response, if a replay cannot reproduce it.
     pub answer: Option<Arc<Narration>>,
     /// The outcome of the entry's last run.
@@ -77,8 +79,6 @@ pub enum Action {
     #[default]
     Nothing,
     Execute(Command, Effect),
-    /// Sends the reads of a `dump`, but writes no file.
-    ReadAll(RequestOptions),
     /// Spoils the transaction that a refused command belonged to, so that it cannot commit.
     Spoil(LostStep),
     /// A change of shape, such as `config replicas 5`, with the configuration that results. The

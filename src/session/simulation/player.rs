@@ -26,15 +26,14 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 use super::inputs;
 use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, Stop};
 use super::narration::{self, Narration, Picture};
-use crate::command::files::OpenFn;
-use crate::command::grammar::{BulkCommand, DataCommand, SimulatorCommand, TransactionCommand};
+use crate::command::grammar::{DataCommand, SimulatorCommand, TransactionCommand};
 use crate::command::numbers::{plural, timespan};
 use crate::command::render::clients_sample;
 use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::settings;
 use crate::command::{
-    self, Command, CommandError, CommandResult, Effect, Hints, ProgressFn, Response, UsageError,
-    escape,
+    self, Command, CommandError, CommandFile, CommandResult, Effect, Hints, ProgressFn, Response,
+    UsageError, escape,
 };
 use crate::session::input::LostStep;
 use crate::session::progress::Report;
@@ -101,8 +100,10 @@ impl Player {
         if let Action::Execute(command, effect) = entry.action.clone() {
             let input = entry.input.clone();
             let open_input = |_: &Path| inputs::reopen(input.clone());
+            let kept = entry.file.clone();
+            let mut file = CommandFile { open_input: &open_input, is_replay: true, kept };
             let old = entry.outcome;
-            let result = self.play_command(entry, &command, effect, &open_input, progress);
+            let result = self.play_command(entry, &command, effect, &mut file, progress);
             // Looking changes nothing, not even the report of a later replay.
             let is_compared = old.fingerprint.is_some() && effect != Effect::Looks;
             if is_compared && entry.outcome.result != old.result {
@@ -114,10 +115,6 @@ impl Player {
         let may_stop = true;
         self.begin(entry, may_stop);
         entry.outcome.impact = match &entry.action {
-            Action::ReadAll(options) => {
-                self.read_all(options.clone());
-                Impact::Read
-            }
             Action::Spoil(step) => {
                 let was_spoiled = self.cluster.transactions().failed_step().is_some();
                 entry.outcome.spoiled = self.spoil(step);
@@ -134,24 +131,13 @@ impl Player {
         self.end(entry, None);
     }
 
-    /// Sends the reads of a `dump`, unless no node has the role that they go to.
-    fn read_all(&mut self, mut options: RequestOptions) {
-        if let Some(via) = &mut options.via
-            && self.roles.resolve_name(via, &mut self.cluster).is_err()
-        {
-            return;
-        }
-        command::repeat_dump(&mut self.cluster, &options);
-        self.cluster.await_effects();
-    }
-
     /// Executes the command of an entry, and sets its outcome.
     pub fn play_command(
         &mut self,
         entry: &mut Entry,
         command: &Command,
         effect: Effect,
-        open_input: OpenFn<'_>,
+        file: &mut CommandFile,
         progress: ProgressFn<'_>,
     ) -> CommandResult {
         // Never stop a transaction step halfway, or the commit could apply a partial transaction.
@@ -178,7 +164,7 @@ impl Player {
             command => {
                 let result =
                     self.roles.run(&mut self.cluster, command.clone(), |cluster, command| {
-                        command::execute_with(cluster, command, open_input, progress)
+                        command::execute_with(cluster, command, file, progress)
                     });
                 (result, effect)
             }
@@ -203,7 +189,8 @@ impl Player {
         entry.outcome.result = digest(&result);
         entry.outcome.impact = self.impact_since(&before, command, effect, &result);
         if entry.stop.is_none() {
-            entry.stop = self.replay_stop(command);
+            // A running command *polls* for Ctrl-C, and its replays stop at the same poll.
+            entry.stop = self.cluster.session().stop_poll().map(Stop::Poll);
         }
 
         // The report of the clients that the command has stopped belongs before its response.
@@ -278,16 +265,6 @@ impl Player {
             impact = impact.min(Impact::Attempt);
         }
         impact
-    }
-
-    /// Returns where a replay of the `command` that has just run must stop, or `None` to run it to
-    /// its end. A running command *polls* for Ctrl-C, and the stop is the number of such a poll.
-    fn replay_stop(&mut self, command: &Command) -> Option<Stop> {
-        // A file error may have cut a `dump` short. Its replay writes no file and would read on, so
-        // it never gets beyond the same number of polls.
-        let session = self.cluster.session();
-        let is_dump = matches!(command, Command::Bulk(BulkCommand::Dump { .. }));
-        session.stop_poll().or(is_dump.then(|| session.poll_count())).map(Stop::Poll)
     }
 
     /// Starts an entry, and narrates its command. The entry's [`Stop`] applies only if `may_stop`
@@ -440,7 +417,9 @@ fn impact_of_result(effect: Effect, result: &CommandResult, has_advanced: bool) 
         return Impact::Read;
     }
 
-    let is_rejected = matches!(result, Err(CommandError::Usage(_) | CommandError::File { .. }));
+    let is_rejected = result.as_ref().is_err_and(|error| {
+        matches!(error, CommandError::Usage(_)) || error.code() == Some(ErrorCode::File)
+    });
     if effect == Effect::Looks || (is_rejected && !has_advanced) {
         return Impact::None;
     }
@@ -470,6 +449,10 @@ fn difference(entry: &Entry, result: &CommandResult, old: ResultDigest) -> Strin
         _ if entry.stopped_at().is_some() => "is still running at its `goto`".to_owned(),
         Err(error) => format!("now fails: {}", error.diagnostic().message),
         Ok(response) if !response.ok() => "now fails".to_owned(),
+        // The user must not believe that the file exists now.
+        Ok(Response::Dumped { .. }) if old.has_failed => {
+            "now succeeds, but a replay writes no file".to_owned()
+        }
         Ok(_) if old.has_failed => "now succeeds".to_owned(),
         Ok(Response::Get { read, .. }) => match &read.value {
             Some(value) => format!("now returns '{}'", escape::abbreviated(value)),
@@ -506,6 +489,9 @@ fn digest(result: &CommandResult) -> ResultDigest {
             Ok(OpReport::Written(write)) => vec![write.value.as_deref()],
             _ => Vec::new(),
         },
+        Response::Dumped { size, .. } => {
+            return ResultDigest { has_failed: !response.ok(), code: None, values: size.hash };
+        }
         _ => return ResultDigest { has_failed: !response.ok(), ..ResultDigest::default() },
     };
     let mut hasher = Xxh3::new();

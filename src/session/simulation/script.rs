@@ -22,7 +22,7 @@ use kvsim_sim::cluster::ClusterConfig;
 use super::Simulation;
 use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, Stop};
 use crate::command::numbers::duration_literal;
-use crate::command::{escape, settings};
+use crate::command::{escape, paths, settings};
 use crate::session::save::SavedScript;
 
 /// Returns the script that repeats the session up to its current state, without undone commands.
@@ -119,9 +119,7 @@ fn line(entry: &Entry) -> Option<String> {
     }
     match &entry.action {
         Action::Nothing => None,
-        Action::Execute(..) | Action::ReadAll(_) | Action::Reshape(_) => {
-            Some(entry.text().to_owned())
-        }
+        Action::Execute(..) | Action::Reshape(_) => Some(entry.text().to_owned()),
         Action::Spoil(step) => {
             // This step failed, which spoils a transaction: it can no longer commit. In a script
             // the step might succeed, so write a line that always fails to the same effect.
@@ -140,14 +138,14 @@ fn line(entry: &Entry) -> Option<String> {
 
 /// Returns the reason why the line of an entry may behave differently in the script.
 fn caveat(entry: &Entry) -> Option<String> {
-    let problem = match entry.action {
-        // `ReadAll` is a `dump`. A dump to standard output (`-`) creates no file.
-        Action::ReadAll(_) if entry.text().split(' ').any(|word| word == "-") => return None,
-        Action::ReadAll(_) => "fails while its file exists",
+    let Action::Execute(command, _) = &entry.action else { return None };
+    let problem = match command.written_file() {
         // The user pressed Ctrl-C.
-        Action::Execute(..) if matches!(entry.stop, Some(Stop::Poll(_))) => {
+        _ if matches!(entry.stop, Some(Stop::Poll(_))) => {
             "was stopped, and the script runs it to its end"
         }
+        Some(path) if paths::is_stream(path) => return None,
+        Some(_) => "fails while its file exists",
         _ if entry.input.is_some() => "needs its file to be unchanged",
         _ => return None,
     };

@@ -1,4 +1,5 @@
 mod directory;
+mod files;
 mod interrupts;
 mod power_cut;
 

@@ -41,10 +41,6 @@ impl InterruptState {
         self.stopped_at.get()
     }
 
-    pub fn poll_count(&self) -> u64 {
-        self.polls.get()
-    }
-
     /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is
     /// reached.
     pub fn poll(&self, world: &World) -> bool {

@@ -69,11 +69,6 @@ impl SessionControl<'_> {
         self.interrupt.stop_poll()
     }
 
-    /// Returns how often the last command has polled.
-    pub fn poll_count(&self) -> u64 {
-        self.interrupt.poll_count()
-    }
-
     /// Records which command sent the requests that `goto` has just left in flight.
     pub fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
         self.replies.set_sender_of_left_requests(sender);
