@@ -6,6 +6,7 @@
 
 mod columns;
 mod delimiter;
+mod escapes;
 mod fill;
 mod input;
 mod json_lines;

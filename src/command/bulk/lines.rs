@@ -15,6 +15,7 @@
 
 use kvsim_core::types::{Duration, Key};
 
+use super::escapes::Escapes;
 use super::input::{FileProblem, Input, Pair, Row, Rows, ZIP_MARK, bad_line};
 use super::json_lines::ARRAY_REMEDY;
 use crate::command::numbers::{counted, duration_literal};
@@ -48,6 +49,8 @@ struct Quirks {
     first_binary_line: Option<u64>,
     /// The line of the first record, if it looks like the header of a table.
     header_line: Option<u64>,
+    /// The plain lines with backslash escapes.
+    escapes: Escapes,
 }
 
 impl LineReader {
@@ -98,8 +101,9 @@ impl Rows for LineReader {
     }
 
     fn notes(&self) -> Vec<String> {
-        let Quirks { quoted_cells, wide_lines, binary_lines, first_binary_line, header_line } =
-            self.quirks;
+        let Quirks {
+            quoted_cells, wide_lines, binary_lines, first_binary_line, header_line, ..
+        } = self.quirks;
         let mut notes = Vec::new();
         if let Some(line) = header_line {
             notes.push(format!(
@@ -119,6 +123,7 @@ impl Rows for LineReader {
                  these keys and add `--as tsv`)"
             ));
         }
+        notes.extend(self.quirks.escapes.note());
         if let Some(first) = first_binary_line {
             let lines = counted(binary_lines, "line");
             notes.push(format!(
@@ -143,6 +148,9 @@ impl Quirks {
         }
         if is_plain && memchr::memchr_iter(b'\t', line).nth(1).is_some() {
             self.wide_lines += 1;
+        }
+        if is_plain {
+            self.escapes.scan(number, line);
         }
         if decoding::text(line).is_err() {
             self.binary_lines += 1;

@@ -12,6 +12,7 @@ use csv::{QuoteStyle, StringRecord};
 
 use super::columns::Columns;
 use super::delimiter;
+use super::escapes::Escapes;
 use super::input::{FileProblem, Input, Row, Rows, bad_line};
 use super::quotes::Place;
 use crate::command::grammar::FileLayout;
@@ -31,6 +32,7 @@ pub struct TableReader {
     has_second_row: bool,
     /// The number of cells that have lost the apostrophe in front of a formula.
     unguarded: u64,
+    escapes: Escapes,
 }
 
 /// The text of the current row, which ends in LF. It spans several lines if a quoted cell contains
@@ -78,6 +80,7 @@ impl TableReader {
             columns: None,
             has_second_row: false,
             unguarded: 0,
+            escapes: Escapes::default(),
         }
     }
 
@@ -112,6 +115,9 @@ impl TableReader {
         decoding::text(row).map_err(|error| decoding::on_line(line, error))?;
         if row.iter().all(|byte| [self.delimiter, b' ', b'\t', b'\n'].contains(byte)) {
             return Ok(false);
+        }
+        if self.delimiter == b'\t' {
+            self.escapes.scan(line, row);
         }
 
         self.parser.read_record(&mut self.cells).expect("the row is text, and in memory");
@@ -162,6 +168,7 @@ impl Rows for TableReader {
             notes.push(format!("the columns are separated by '{}'", char::from(self.delimiter)));
         }
         notes.extend(columns.notes());
+        notes.extend(self.escapes.note());
         if self.unguarded > 0 {
             notes.push(format!(
                 "removed the apostrophe that keeps a spreadsheet from running {} (a .jsonl file is \

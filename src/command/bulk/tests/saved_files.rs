@@ -145,3 +145,22 @@ fn table_in_the_native_format_gets_a_note() {
         assert!(matches!(&notes[..], [note] if note.contains("add `--as tsv`")), "{notes:?}");
     }
 }
+
+#[test]
+fn backslash_escapes_are_kept_and_named() {
+    let notes = |format, file: &str| loaded_as(format, file.as_bytes()).1.unwrap().notes.concat();
+    for format in [None, Some(FileFormat::Tsv)] {
+        for cell in [r"C:\\data", r"one\ntwo", r"a\tb", r"\N"] {
+            let file = format!("k\tv\na\t{cell}\nb\t{cell}");
+            assert!(notes(format, &file).contains("backslashes in 2 lines, from line 2"), "{file}");
+            assert!(contents(format, file.as_bytes()).contains(cell), "{file}");
+        }
+        for cell in [r"C:\data", r"C:\New", r"a\N", r"\"] {
+            assert!(!notes(format, &format!("k\tv\na\t{cell}\n")).contains("backslash"), "{cell}");
+        }
+    }
+
+    // These have no such ambiguity.
+    assert_eq!(notes(None, "\t\"a\"\t\"one\\ntwo\"\n"), "");
+    assert!(!notes(Some(FileFormat::Csv), "k,v\na,one\\ntwo\n").contains("backslash"));
+}
