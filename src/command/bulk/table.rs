@@ -204,7 +204,9 @@ fn check_quotes(cells: &StringRecord, raw: &[u8], line: u64) -> Result<(), FileP
 pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
     // Without quotes, `load` would skip a row of white space.
     let is_blank = cells.iter().all(|cell| cell.trim_ascii().is_empty());
-    let style = if is_blank { QuoteStyle::Always } else { QuoteStyle::Necessary };
+    // PostgreSQL would read an empty cell of a CSV file as NULL.
+    let looks_null = delimiter == b',' && cells.contains(&"");
+    let style = if is_blank || looks_null { QuoteStyle::Always } else { QuoteStyle::Necessary };
     let mut row = Vec::new();
     // Writing to memory cannot fail, and dropping the writer flushes it.
     let mut builder = csv::WriterBuilder::new();

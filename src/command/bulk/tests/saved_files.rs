@@ -164,3 +164,11 @@ fn backslash_escapes_are_kept_and_named() {
     assert_eq!(notes(None, "\t\"a\"\t\"one\\ntwo\"\n"), "");
     assert!(!notes(Some(FileFormat::Csv), "k,v\na,one\\ntwo\n").contains("backslash"));
 }
+
+#[test]
+fn empty_value_is_quoted_in_csv() {
+    let mut cluster = loaded(b"a\t\nb\t1\n").0;
+    assert_eq!(dumped(&mut cluster, Some(FileFormat::Csv)).0, b"key,value\n\"a\",\"\"\nb,1\n");
+    // Most readers of TSV would keep the quotes.
+    assert_eq!(dumped(&mut cluster, Some(FileFormat::Tsv)).0, b"key\tvalue\na\t\nb\t1\n");
+}
