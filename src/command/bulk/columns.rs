@@ -157,7 +157,8 @@ impl Columns {
     }
 }
 
-/// Returns the index of the column with the `wanted` name, or else with that number.
+/// Returns the index of the column with the `wanted` name, or else with that number, or else of
+/// the only one whose name differs just in letter case and surrounding spaces.
 fn find_column(names: &[String], wanted: &str) -> Result<usize, FileProblem> {
     if let Some(index) = names.iter().position(|name| name == wanted) {
         return Ok(index);
@@ -168,11 +169,24 @@ fn find_column(names: &[String], wanted: &str) -> Result<usize, FileProblem> {
         return Ok(number - 1);
     }
 
+    let folded = |name: &str| name.trim().to_lowercase();
+    let similar: Vec<usize> =
+        (0..names.len()).filter(|index| folded(&names[*index]) == folded(wanted)).collect();
     let wanted = escape::abbreviated(wanted.as_bytes());
-    Err(FileProblem {
-        problem: format!("there is no column '{wanted}' (the file has {})", listed(names)),
-        remedy: "give the name or the number of a column (the first is 1)",
-    })
+    match similar[..] {
+        [index] => Ok(index),
+        [] => Err(FileProblem {
+            problem: format!("there is no column '{wanted}' (the file has {})", listed(names)),
+            remedy: "give the name or the number of a column (the first is 1)",
+        }),
+        _ => {
+            let names: Vec<String> = similar.iter().map(|index| names[*index].clone()).collect();
+            Err(FileProblem {
+                problem: format!("several columns fit '{wanted}' ({})", listed(&names)),
+                remedy: "give the exact name or the number of a column (the first is 1)",
+            })
+        }
+    }
 }
 
 fn listed(names: &[String]) -> String {

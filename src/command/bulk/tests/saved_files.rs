@@ -172,3 +172,23 @@ fn empty_value_is_quoted_in_csv() {
     // Most readers of TSV would keep the quotes.
     assert_eq!(dumped(&mut cluster, Some(FileFormat::Tsv)).0, b"key\tvalue\na\t\nb\t1\n");
 }
+
+#[test]
+fn flags_find_the_only_column_that_fits() {
+    let load = |key: &str, value: &str| {
+        let layout = FileLayout {
+            format: Some(FileFormat::Csv),
+            key: Some(key.to_owned()),
+            value: Some(value.to_owned()),
+            ..FileLayout::default()
+        };
+        let (mut cluster, result) =
+            loaded_with(&layout, "id,ID, Größe ,Name\na,b,c,d\n".as_bytes());
+        result.map_err(|error| error.to_string())?;
+        Ok::<_, String>(String::from_utf8(dumped(&mut cluster, None).0).unwrap())
+    };
+    assert_eq!(load("name", "GRÖßE").unwrap(), "d\tc\n");
+    assert_eq!(load("ID", " NAME ").unwrap(), "b\td\n");
+    let error = load("Id", "name").unwrap_err();
+    assert!(error.contains("several columns fit 'Id' ('id' and 'ID')"), "{error}");
+}
