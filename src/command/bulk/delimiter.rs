@@ -1,4 +1,4 @@
-//! Chooses the delimiter of a CSV file.
+//! Chooses the delimiter of a CSV file, and finds out whether a space belongs to it.
 //!
 //! Spreadsheets write commas or semicolons, depending on the language, and leave the other one
 //! unquoted in the cells. Databases may write bars. The delimiter is the one that splits the first
@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 
 use super::input::{FileProblem, Input};
 use super::quotes::Place;
+use crate::command::decoding;
 use crate::command::grammar::Delimiter;
 
 /// Returns the `given` delimiter, or else the file's own. Leaves `input` before the first row.
 pub fn choose(input: &mut Input, given: Option<Delimiter>) -> Result<Delimiter, FileProblem> {
-    let mut sample = Sample { input, bytes: Vec::new() };
+    let mut sample = Sample::new(input);
     let first_row = sample.next_row()?;
 
     // Files meant for Excel may name their delimiter on a line that is not a row.
@@ -26,9 +27,22 @@ pub fn choose(input: &mut Input, given: Option<Delimiter>) -> Result<Delimiter, 
         Some(delimiter) => delimiter,
         None => sample.detect(first_row.unwrap_or_default())?,
     };
-    let bytes = sample.bytes;
-    input.rewind(bytes);
+    sample.rewind();
     Ok(delimiter)
+}
+
+/// Returns true if the header and the first rows have a space after each `delimiter`, as in
+/// `name, price`. Leaves `input` where it was.
+pub fn is_spaced(input: &mut Input, delimiter: u8) -> Result<bool, FileProblem> {
+    let mut sample = Sample::new(input);
+    let is_spaced = sample.is_spaced(delimiter)?;
+    sample.rewind();
+    Ok(is_spaced)
+}
+
+/// Returns true if `row` has only delimiters and white space.
+pub fn is_empty_row(row: &[u8], delimiter: u8) -> bool {
+    row.iter().all(|byte| [delimiter, b' ', b'\t', b'\n'].contains(byte))
 }
 
 /// Returns the delimiter of a line such as `sep=;`.
@@ -53,9 +67,62 @@ fn ambiguous(candidates: &[Delimiter]) -> FileProblem {
 struct Sample<'a> {
     input: &'a mut Input,
     bytes: Vec<u8>,
+    lines: u64,
 }
 
 impl Sample<'_> {
+    fn new(input: &mut Input) -> Sample<'_> {
+        Sample { input, bytes: Vec::new(), lines: 0 }
+    }
+
+    /// Reads a line. Returns false at the end of the file, or if the sample has outgrown the
+    /// longest valid row.
+    fn advance(&mut self) -> Result<bool, FileProblem> {
+        if self.bytes.len() > self.input.max_line || !self.input.advance()? {
+            return Ok(false);
+        }
+        self.bytes.extend_from_slice(&self.input.line);
+        self.lines += 1;
+        Ok(true)
+    }
+
+    fn rewind(self) {
+        self.input.unread(self.bytes, self.lines);
+    }
+
+    fn is_spaced(&mut self, delimiter: u8) -> Result<bool, FileProblem> {
+        let mut place = Place::Start;
+        let mut has_space = false;
+        let mut rows = 0;
+        while rows < MAX_ROWS && self.advance()? {
+            let line = decoding::without_line_end(&self.input.line);
+            if place != Place::Quoted && is_empty_row(line, delimiter) {
+                continue;
+            }
+            for (at, &byte) in line.iter().enumerate() {
+                if byte == delimiter && place != Place::Quoted {
+                    match line.get(at + 1) {
+                        Some(b' ') => has_space = true,
+                        Some(_) => return Ok(false),
+                        // An editor may have removed the space at the end of the line.
+                        None => {}
+                    }
+                }
+                place = place.after(byte, byte == delimiter);
+            }
+
+            if place != Place::Quoted {
+                // Without a space in the header, those of the rows are data.
+                if !has_space {
+                    return Ok(false);
+                }
+                place = Place::Start;
+                rows += 1;
+            }
+        }
+        Ok(has_space)
+    }
+
     /// Reads as many rows after the `first` as are needed to tell the delimiter.
     fn detect(&mut self, first: Counts) -> Result<Delimiter, FileProblem> {
         let mut candidates: Vec<Delimiter> = first.keys().copied().collect();
@@ -79,11 +146,10 @@ impl Sample<'_> {
     }
 
     /// Counts the possible delimiters of the next row, which spans lines if a quoted cell does.
-    /// Returns `None` if the file ends first, or if the sample has outgrown the longest valid row.
+    /// Returns `None` if the sample ends first.
     fn next_row(&mut self) -> Result<Option<Counts>, FileProblem> {
         let mut scanner = RowScanner::default();
-        while self.bytes.len() <= self.input.max_line && self.input.advance()? {
-            self.bytes.extend_from_slice(&self.input.line);
+        while self.advance()? {
             scanner.scan(self.input.line.as_slice());
             if scanner.place != Place::Quoted && !self.input.is_blank() {
                 return Ok(Some(scanner.into_counts()));

@@ -134,14 +134,13 @@ impl Input {
         self.line.trim_ascii().is_empty()
     }
 
-    /// Returns to the start of the file, given all the `bytes` that have been read. A pipe cannot
-    /// seek.
-    pub fn rewind(&mut self, bytes: Vec<u8>) {
+    /// Takes back the last `lines`, whose text is in `bytes`. A pipe cannot seek.
+    pub fn unread(&mut self, bytes: Vec<u8>, lines: u64) {
+        self.line.clear();
+        self.line_number -= lines;
+        self.bytes_read -= bytes.len() as u64;
         let rest = mem::replace(&mut self.reader, Box::new(io::empty()));
         self.reader = Box::new(io::Cursor::new(bytes).chain(rest));
-        self.line.clear();
-        self.line_number = 0;
-        self.bytes_read = 0;
     }
 }
 

@@ -26,8 +26,15 @@ impl Place {
 
     /// Moves to the end of `line`, and appends it to `row` without the spaces before an opening
     /// quote. The parser would take ` "3"` for a cell without quotes, and keep them as text.
-    pub fn copy_line(&mut self, line: &[u8], delimiter: u8, row: &mut Vec<u8>) {
+    /// If `is_spaced`, the first space after a delimiter is dropped too.
+    pub fn copy_line(&mut self, line: &[u8], delimiter: u8, is_spaced: bool, row: &mut Vec<u8>) {
+        let mut previous = None;
         for &byte in line {
+            let follows_delimiter = *self == Place::Start && previous == Some(delimiter);
+            previous = Some(byte);
+            if is_spaced && follows_delimiter && byte == b' ' {
+                continue;
+            }
             if *self == Place::Start && byte == b'"' {
                 while row.pop_if(|last| *last == b' ').is_some() {}
             }

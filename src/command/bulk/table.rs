@@ -25,6 +25,8 @@ pub struct TableReader {
     parser: csv::Reader<RowSource>,
     cells: StringRecord,
     delimiter: u8,
+    /// True if a space after a delimiter is no data.
+    is_spaced: bool,
     layout: FileLayout,
     /// Set when the first row is read.
     columns: Option<Columns>,
@@ -55,8 +57,10 @@ impl Read for RowSource {
 impl TableReader {
     /// Reads the first rows at once, to detect the delimiter.
     pub fn csv(mut input: Input, layout: &FileLayout) -> Result<TableReader, FileProblem> {
-        let delimiter = delimiter::choose(&mut input, layout.delimiter)?;
-        Ok(TableReader::new(input, delimiter.byte(), layout))
+        let delimiter = delimiter::choose(&mut input, layout.delimiter)?.byte();
+        // Only a header shows that the spaces are a style. In rows alone they may be data.
+        let is_spaced = !layout.no_header && delimiter::is_spaced(&mut input, delimiter)?;
+        Ok(TableReader { is_spaced, ..TableReader::new(input, delimiter, layout) })
     }
 
     pub fn tsv(input: Input, layout: &FileLayout) -> TableReader {
@@ -76,6 +80,7 @@ impl TableReader {
             parser,
             cells,
             delimiter,
+            is_spaced: false,
             layout,
             columns: None,
             has_second_row: false,
@@ -92,7 +97,7 @@ impl TableReader {
         *position = 0;
 
         let mut place = Place::Start;
-        place.copy_line(&self.input.line, self.delimiter, row);
+        place.copy_line(&self.input.line, self.delimiter, self.is_spaced, row);
         while place == Place::Quoted {
             if row.len() > self.input.max_line {
                 let problem = format!("line {first_line} has an unclosed quote, or is too long");
@@ -102,7 +107,7 @@ impl TableReader {
             if !self.input.advance()? {
                 return Err(bad_line(first_line, "has a quote that is not closed"));
             }
-            place.copy_line(&self.input.line, self.delimiter, row);
+            place.copy_line(&self.input.line, self.delimiter, self.is_spaced, row);
         }
         row.truncate(decoding::without_line_end(row).len());
         row.push(b'\n');
@@ -113,7 +118,7 @@ impl TableReader {
     fn parse_row(&mut self, line: u64) -> Result<bool, FileProblem> {
         let row = &self.parser.get_ref().row;
         decoding::text(row).map_err(|error| decoding::on_line(line, error))?;
-        if row.iter().all(|byte| [self.delimiter, b' ', b'\t', b'\n'].contains(byte)) {
+        if delimiter::is_empty_row(row, self.delimiter) {
             return Ok(false);
         }
         if self.delimiter == b'\t' {
@@ -166,6 +171,9 @@ impl Rows for TableReader {
         let mut notes = Vec::new();
         if b";|".contains(&self.delimiter) && self.layout.delimiter.is_none() {
             notes.push(format!("the columns are separated by '{}'", char::from(self.delimiter)));
+        }
+        if self.is_spaced {
+            notes.push(format!("dropped the space after each '{}'", char::from(self.delimiter)));
         }
         notes.extend(columns.notes());
         notes.extend(self.escapes.note());

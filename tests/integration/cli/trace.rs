@@ -70,10 +70,11 @@ fn trace_only_reads_and_counts_missing_keys() {
 fn every_form_of_a_trace_gives_the_same_run() {
     let utf16 = "\u{feff}key1\r\nkey2\r\nkey1\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     let utf16: Vec<u8> = utf16.collect();
-    let forms: [(&str, &[u8], &str); 8] = [
+    let forms: [(&str, &[u8], &str); 9] = [
         ("t", b"\xef\xbb\xbfkey1\r\n\r\nkey2\r\nkey1", ""),
         ("t", &utf16, ""),
         ("t.csv", b"time,id\n1,key1\n2,\"key2\"\n3,key1\n", "--key id"),
+        ("t.csv", b"Time, Id\n1, key1\n2, key2\n3, key1\n", "--key id"),
         ("t.csv", b"id\nkey1\nkey2\nkey1\n", "--key id"),
         ("t.tsv", b"time\tid\n1\tkey1\n2\tkey2\n3\tkey1\n", "--key id"),
         ("t", b"1|key1\n2|key2\n3|key1\n", "--key 2 --as csv --delimiter '|' --no-header"),

@@ -64,7 +64,7 @@ fn rows_and_columns_are_found() {
 
 #[test]
 fn other_spaces_and_quoted_returns_are_data() {
-    let file = b"k, v\r a, b \rc, \"d,  \"\"e\rf\"\r";
+    let file = b"k,v\r a, b \rc, \"d,  \"\"e\rf\"\r";
     let expected = " a\t b \n\t\"c\"\t\"d,  \\\"e\\rf\"\n";
     assert_eq!(contents(Some(FileFormat::Csv), file), expected);
 }
@@ -191,4 +191,36 @@ fn flags_find_the_only_column_that_fits() {
     assert_eq!(load("ID", " NAME ").unwrap(), "b\td\n");
     let error = load("Id", "name").unwrap_err();
     assert!(error.contains("several columns fit 'Id' ('id' and 'ID')"), "{error}");
+}
+
+#[test]
+fn space_after_every_delimiter_is_no_data() {
+    let late = format!("k, v\n{}b,2\n", "a, 1\n".repeat(20));
+    for (file, expected) in [
+        ("k, v\na, 1\nb,  2 \n", "a\t1\nb\t 2 \n"),
+        ("\r\nk; v\r\n;;\r\na; 1, 5\r\nb;\r\n", "a\t1, 5\nb\t\n"),
+        ("sep=|\nk| v\na| 1\n", "a\t1\n"),
+        ("k, v\na, \"1,2, 3\"\nb, 2\n", "a\t1,2, 3\nb\t2\n"),
+        ("k, v\na, \"1\n,2\"\nb, 2\n", "\t\"a\"\t\"1\\n,2\"\nb\t2\n"),
+        ("k, v, w\na, 1, 2\n", "a\t{\"k\":\"a\",\"v\":\"1\",\"w\":\"2\"}\n"),
+        (&late, "a\t1\nb\t2\n"),
+        // One delimiter without a space makes all spaces data.
+        ("k,v\na, 1\n", "a\t 1\n"),
+        ("k, v\na, 1\nb,2\n", "a\t 1\nb\t2\n"),
+    ] {
+        assert_eq!(contents(Some(FileFormat::Csv), file.as_bytes()), expected, "{file}");
+    }
+
+    let report = loaded_as(Some(FileFormat::Csv), b"k, v\na, 1\n").1.unwrap();
+    assert_eq!(report.notes[0], "dropped the space after each ','");
+    let error = loaded_as(Some(FileFormat::Csv), b"sep=,\nk, v\na, 1\nb\n").1.unwrap_err();
+    assert!(error.to_string().contains("line 4 has 1 column"), "{error}");
+}
+
+#[test]
+fn spaces_are_data_in_tsv_and_without_a_header() {
+    assert_eq!(contents(Some(FileFormat::Tsv), b"k\t v\na\t 1\n"), "a\t 1\n");
+    let layout =
+        FileLayout { format: Some(FileFormat::Csv), no_header: true, ..Default::default() };
+    assert_eq!(dumped(&mut loaded_with(&layout, b"a, 1\n").0, None).0, b"a\t 1\n");
 }
