@@ -113,9 +113,10 @@ impl Input {
         self.line_number = number;
         check_size(self.bytes_read)?;
 
-        if number == 1 && self.line.starts_with(ZIP_MARK) {
-            let problem = "the file is a ZIP archive (such as .xlsx)".to_owned();
-            return Err(FileProblem { problem, remedy: "save it as CSV and load it again" });
+        if number == 1
+            && let Some(problem) = packing(&self.line)
+        {
+            return Err(problem);
         }
         if self.line.len() > self.max_line {
             return Err(too_long(number));
@@ -144,6 +145,25 @@ impl Input {
     }
 }
 
+/// Returns the problem of a file that begins with these `bytes`, if it must be unpacked first.
+pub fn packing(bytes: &[u8]) -> Option<FileProblem> {
+    let (what, remedy) = match bytes {
+        [b'P', b'K', 3, 4, ..] => {
+            ("a ZIP archive (such as .xlsx)", "save it as CSV and load it again")
+        }
+        [0x1f, 0x8b, 8, ..] => (
+            "compressed with gzip",
+            "unpack it first, or for `load` use a pipe: `gzip -dc FILE | kvsim load -`",
+        ),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => (
+            "compressed with zstd",
+            "unpack it first, or for `load` use a pipe: `zstd -dc FILE | kvsim load -`",
+        ),
+        _ => return None,
+    };
+    Some(FileProblem { problem: format!("the file is {what}"), remedy })
+}
+
 fn check_size(bytes: u64) -> Result<(), FileProblem> {
     if bytes <= MAX_FILE_GIB << 30 {
         return Ok(());
@@ -163,7 +183,5 @@ pub fn too_long(number: u64) -> FileProblem {
     FileProblem { problem, remedy: "fix the line, or raise `--max-value` (up to 16MiB)" }
 }
 
-/// The first bytes of a ZIP archive.
-pub const ZIP_MARK: &[u8] = b"PK\x03\x04";
 /// The limit of a file or a pipe, whose rows wait in a temporary file until all are checked.
 const MAX_FILE_GIB: u64 = 4;

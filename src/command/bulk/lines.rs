@@ -16,7 +16,7 @@
 use kvsim_core::types::{Duration, Key};
 
 use super::escapes::Escapes;
-use super::input::{FileProblem, Input, Pair, Row, Rows, ZIP_MARK, bad_line};
+use super::input::{FileProblem, Input, Pair, Row, Rows, bad_line, packing};
 use super::json_lines::ARRAY_REMEDY;
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{decoding, escape, units};
@@ -225,9 +225,8 @@ pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     let plain = [key, b"\t", value, b"\n"].concat();
     let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
     // At the start of a file, `load` would strip a byte order mark, and refuse an archive.
-    let is_text = decoding::text(&plain).is_ok()
-        && !decoding::has_mark(&plain)
-        && !plain.starts_with(ZIP_MARK);
+    let is_text =
+        decoding::text(&plain).is_ok() && !decoding::has_mark(&plain) && packing(&plain).is_none();
     if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && is_text {
         return plain;
     }

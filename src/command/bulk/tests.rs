@@ -402,7 +402,7 @@ fn overlong_line_is_not_split() {
 
 #[test]
 fn key_that_looks_like_a_file_signature_survives() {
-    for key in [BYTE_ORDER_MARK, input::ZIP_MARK, b"\xff\xfe"] {
+    for key in [BYTE_ORDER_MARK, b"PK\x03\x04", b"\x1f\x8b\x08", b"\xff\xfe"] {
         let (mut cluster, result) = loaded(&format_line(key, b"1", None));
         result.unwrap();
         assert!(read(&mut cluster, key).value.is_some(), "{key:?}");

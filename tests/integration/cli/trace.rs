@@ -92,7 +92,8 @@ fn every_form_of_a_trace_gives_the_same_run() {
 #[test]
 fn refused_trace_names_the_cause_and_leaves_the_old_clients() {
     let long_key = "k".repeat(1_025);
-    let cases: [(&[u8], &str, &str); 12] = [
+    let cases: [(&[u8], &str, &str); 13] = [
+        (b"\x1f\x8b\x08\0", "--trace t", "is compressed with gzip"),
         (b"", "--trace t", "has no keys"),
         (b"a\nb\tc\n", "--trace t", "line 2 has a tab"),
         (b"a\ncaf\xe9\n", "--trace t", "line 2"),

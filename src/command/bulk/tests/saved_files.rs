@@ -224,3 +224,17 @@ fn spaces_are_data_in_tsv_and_without_a_header() {
         FileLayout { format: Some(FileFormat::Csv), no_header: true, ..Default::default() };
     assert_eq!(dumped(&mut loaded_with(&layout, b"a, 1\n").0, None).0, b"a\t 1\n");
 }
+
+/// These are `a<TAB>1` and a line end, as `gzip -n` and `zstd --no-check` write them.
+#[test]
+fn compressed_file_is_named_with_its_pipe() {
+    let gzip = b"\x1f\x8b\x08\0\0\0\0\0\0\x03\x4b\xe4\x34\xe4\x02\0\x59\x9a\x87\x8b\x04\0\0\0";
+    let zstd = b"\x28\xb5\x2f\xfd\0\x58\x21\0\0a\t1\n";
+    for (file, program) in [(&gzip[..], "gzip"), (&zstd[..], "zstd")] {
+        for format in FileFormat::ALL.map(Some).into_iter().chain([None]) {
+            let error = loaded_as(format, file).1.unwrap_err().to_string();
+            assert!(error.contains(&format!("is compressed with {program}, so")), "{error}");
+            assert!(error.contains(&format!("`{program} -dc FILE | kvsim load -`")), "{error}");
+        }
+    }
+}
