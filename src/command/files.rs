@@ -10,7 +10,7 @@
 //! The check runs before the file is opened. A script cannot exploit that gap, because no command
 //! creates a link.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
 
@@ -193,6 +193,30 @@ pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
         .make_in(parent(path), |path| File::create_new(path))
 }
 
+/// Renames a temporary `file` to `path`, unless something has that name.
+pub(crate) fn persist_new(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    match file.persist_noclobber(path) {
+        Ok(_) => Ok(()),
+        Err(refusal) if refusal.error.kind() == ErrorKind::AlreadyExists => Err(refusal.error),
+        // Some file systems have neither hard links nor a rename that refuses to replace. Their
+        // error codes differ, and any other cause fails the second way too.
+        Err(refusal) => claim_and_rename(refusal.file, path),
+    }
+}
+
+/// Takes the name `path` with an empty file, so that the rename can replace only that. A crash
+/// between the two steps leaves the empty file.
+fn claim_and_rename(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    File::create_new(path)?;
+    if let Err(refusal) = file.persist(path) {
+        // The empty file would pass for a dump without keys. The rename's error says more than this
+        // one could.
+        let _ = fs::remove_file(path);
+        return Err(refusal.error);
+    }
+    Ok(())
+}
+
 /// Fsyncs the parent directory of `path`. Otherwise a power loss could undo the rename that created
 /// `path`.
 pub(crate) fn sync_name(path: &Path) -> Result<(), CommandError> {
@@ -289,3 +313,34 @@ pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with `
 pub(crate) const MAX_TEXT_MIB: u64 = 16;
 /// The longest path that Linux takes. It bounds the work of [`resolve`].
 const MAX_PATH_BYTES: usize = 4_096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rename_without_links_replaces_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("new");
+        let write = |text| {
+            let file = temporary_beside(&path).unwrap();
+            fs::write(&file, text).unwrap();
+            claim_and_rename(file, &path)
+        };
+        write("first").unwrap();
+        assert_eq!(write("second").unwrap_err().kind(), ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(&path).unwrap(), b"first");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn failed_rename_gives_the_name_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("new");
+        let file = temporary_beside(&path).unwrap();
+        fs::remove_file(&file).unwrap();
+        claim_and_rename(file, &path).unwrap_err();
+        assert!(!path.exists());
+    }
+}

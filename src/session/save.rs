@@ -13,7 +13,7 @@ use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::history::{self, HistoryFormat, RecordedHistory};
 
 use super::verdict;
-use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
+use crate::command::files::{is_data_dir, parent, persist_new, sync_name, temporary_beside};
 use crate::command::findings::Findings;
 use crate::command::numbers::grouped;
 use crate::command::paths::{file_name, for_shell};
@@ -281,10 +281,12 @@ impl SaveTarget {
         // Sync before the rename, or a power loss could leave an incomplete file in place of the
         // old one.
         file.as_file().sync_all()?;
+        if self.may_replace {
+            file.persist(&path)?;
+            return Ok(());
+        }
         // The user has not agreed to overwrite a file that has appeared since the check.
-        let persisted =
-            if self.may_replace { file.persist(&path) } else { file.persist_noclobber(&path) };
-        persisted.map(drop).map_err(|error| error.error)
+        persist_new(file, &path)
     }
 }
 

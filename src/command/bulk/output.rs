@@ -120,7 +120,7 @@ fn persist(file: BufWriter<NamedTempFile>, path: &Path) -> Result<(), CommandErr
     let file = file.into_inner().map_err(|error| failed(error.into_error()))?;
     // Fsync before renaming, or a power loss could leave a partial dump at `path`.
     file.as_file().sync_all().map_err(failed)?;
-    file.persist_noclobber(path).map_err(|error| failed(error.error))?;
+    files::persist_new(file, path).map_err(failed)?;
     files::sync_name(path)
 }
 
