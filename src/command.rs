@@ -65,7 +65,7 @@ pub(crate) use files::FileAccess;
 pub use grammar::Command;
 pub(crate) use grammar::Effect;
 pub(crate) use hints::Hints;
-pub(crate) use kept_file::{CommandFile, KeptFile};
+pub(crate) use kept_file::{CommandFile, InputSpool, KeptFile};
 pub use parse::{ParsedCommand, parse};
 pub(crate) use response::ProgressFn;
 pub use response::{Milestone, Response};

@@ -20,7 +20,6 @@ use kvsim_sim::api::{
 };
 use kvsim_sim::cluster::Trace;
 
-use super::files::{self, OpenFn};
 use super::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand};
 use super::numbers::{clock, counted};
 use super::response::{
@@ -28,8 +27,8 @@ use super::response::{
 };
 use super::settings::{Override, SETTINGS};
 use super::{
-    Command, CommandBackend, CommandError, CommandFile, Hints, Response, UsageError, Work, bulk,
-    escape, faults, transaction,
+    Command, CommandBackend, CommandError, CommandFile, Hints, InputSpool, Response, UsageError,
+    Work, bulk, escape, faults, transaction,
 };
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
@@ -51,8 +50,7 @@ pub fn execute(
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    let mut file = CommandFile { open_input: &files::open_input, is_replay: false, kept: None };
-    execute_with(backend, command, &mut file, progress)
+    execute_with(backend, command, &mut CommandFile::new(&InputSpool::default()), progress)
 }
 
 /// Like [`execute`], but the command reaches the file that it names through `file`.
@@ -117,9 +115,9 @@ fn dispatch(
         }
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
-        Command::Fault(command) => faults::execute(backend, command, file.open_input),
+        Command::Fault(command) => faults::execute(backend, command, file),
         Command::Simulator(command) => match backend.simulator() {
-            Some(cluster) => simulate(cluster, command, file.open_input, progress),
+            Some(cluster) => simulate(cluster, command, file, progress),
             None => {
                 let servers = backend.servers().map_err(|_| unsupported("virtual time"))?;
                 pass_real_time(servers, command, progress)
@@ -275,8 +273,9 @@ fn access_in_bulk(
 ) -> Result<Response, CommandError> {
     match command {
         BulkCommand::Load { path, layout, options, overwrites } => {
-            let load = bulk::Load { path: &path, layout: &layout, options: &options, overwrites };
-            load.run(backend, file.open_input, progress).map(Response::Loaded)
+            let rows = file.rows(&path, &layout, backend, progress)?;
+            let load = bulk::Load { path: &path, options: &options, overwrites };
+            load.run(backend, &rows, progress).map(Response::Loaded)
         }
         BulkCommand::Fill { keys, options, overwrites } => {
             bulk::fill(backend, keys, overwrites, &options, progress)
@@ -477,7 +476,7 @@ fn pass_real_time(
 fn simulate(
     cluster: &mut Cluster,
     command: SimulatorCommand,
-    open_input: OpenFn<'_>,
+    file: &mut CommandFile,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let now = cluster.now();
@@ -498,8 +497,8 @@ fn simulate(
                 in_flight: cluster.inspect().requests_in_flight(),
             }
         }
-        SimulatorCommand::Clients(options, file) => {
-            let trace = file.map(|file| bulk::read_trace(&file, cluster, open_input, progress));
+        SimulatorCommand::Clients(options, trace) => {
+            let trace = trace.map(|trace| file.trace(&trace, cluster, progress));
             start_clients(cluster, options, trace.transpose()?)?
         }
         SimulatorCommand::StopClients => stop_clients(cluster)?,

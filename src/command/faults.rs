@@ -4,18 +4,17 @@ use kvsim_core::types::Time;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{AdminCommand, Backend, Diagnostic, Error, ErrorCode, Fault};
 
-use super::files::{self, OpenFn};
 use super::grammar::{FaultCommand, NodeFault};
 use super::node_list::{self, NodeList};
 use super::numbers::counted;
 use super::response::{Milestone, ProgressFn, StoreResponse};
-use super::{CommandBackend, CommandError, Response, UsageError, latency};
+use super::{CommandBackend, CommandError, CommandFile, Response, UsageError, latency};
 
 /// Turns a fault on or off.
 pub(super) fn execute(
     backend: &mut dyn CommandBackend,
     command: FaultCommand,
-    open_input: OpenFn<'_>,
+    file: &mut CommandFile,
 ) -> Result<Response, CommandError> {
     // Check for fault support before opening a latency file.
     backend.faults()?;
@@ -43,9 +42,7 @@ pub(super) fn execute(
         FaultCommand::Drop { percent } => Fault::Drop { percent },
         FaultCommand::Duplicate { percent } => Fault::Duplicate { percent },
         FaultCommand::Latency { spec } => {
-            let latency =
-                latency::read_with(&spec, |path| files::read_text_from(open_input(path)?.reader))?;
-            Fault::Latency(latency)
+            Fault::Latency(latency::read_with(&spec, |path| file.text(path))?)
         }
     };
     Ok(Response::Faulted(backend.faults()?.inject(fault)?))

@@ -124,9 +124,6 @@ pub(crate) struct InputFile {
     pub size: u64,
 }
 
-/// Opens the input of a command, as [`open_input`] does.
-pub(crate) type OpenFn<'a> = &'a dyn Fn(&Path) -> io::Result<InputFile>;
-
 /// Opens a file, or standard input for `-`.
 pub(crate) fn open_input(path: &Path) -> io::Result<InputFile> {
     if is_stream(path) {
@@ -161,15 +158,10 @@ pub(crate) fn read_hint(error: &io::Error) -> &'static str {
 
 /// Reads a whole file as text whose lines end in LF. Fails if it is larger than 16 MiB.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    read_text_from(open(path)?)
-}
-
-/// Like [`read_text`], for a file that is already open.
-pub(super) fn read_text_from(reader: impl Read) -> io::Result<String> {
     let max_bytes = MAX_TEXT_MIB << 20;
     let mut bytes = Vec::new();
     // Read one extra byte to detect an oversized file.
-    reader.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("the file is larger than {MAX_TEXT_MIB} MiB")));
     }

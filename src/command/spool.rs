@@ -26,6 +26,12 @@ pub struct SpoolReader {
 }
 
 impl Spool {
+    /// Returns a spool that moves to a temporary file when it outgrows `max_bytes_in_memory`.
+    pub fn new(max_bytes_in_memory: usize) -> Spool {
+        let file = SpooledTempFile::new(max_bytes_in_memory);
+        Spool(Arc::new(Mutex::new(SpoolFile { file, size: 0 })))
+    }
+
     pub fn size(&self) -> u64 {
         self.lock().size
     }
@@ -42,8 +48,7 @@ impl Spool {
 
 impl Default for Spool {
     fn default() -> Spool {
-        let file = SpooledTempFile::new(MAX_BYTES_IN_MEMORY);
-        Spool(Arc::new(Mutex::new(SpoolFile { file, size: 0 })))
+        Spool::new(MAX_BYTES_IN_MEMORY)
     }
 }
 
@@ -78,5 +83,5 @@ impl Read for SpoolReader {
     }
 }
 
-/// A larger spool moves to a temporary file.
+/// By default, a larger spool moves to a temporary file.
 const MAX_BYTES_IN_MEMORY: usize = 1 << 20;

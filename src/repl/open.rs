@@ -17,7 +17,7 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig, Purpose};
 use super::spinner::Spinner;
 use super::{LineSource, Printer, Repl, ReplError, SessionOptions};
 use crate::command::numbers::{counted_keys, plural};
-use crate::command::{CommandError, escape, script_header};
+use crate::command::{escape, script_header};
 use crate::session::Session;
 use crate::session::input::parse_line;
 use crate::session::simulation::{
@@ -39,7 +39,7 @@ pub fn simulated(
     let is_recording = has_page || target.is_some();
 
     let spinner = Spinner::start("opening");
-    let early_input = if options.directory.is_some() { read_pipe(&options.input)? } else { None };
+    let early_input = if options.directory.is_some() { read_pipe(&options.input) } else { None };
     let mut directory = options.directory.as_deref();
     // A backup of a mistyped directory must not look like one of an empty cluster.
     let is_backup = directory.is_some() && begins_with_dump(&options.input);
@@ -92,10 +92,10 @@ pub fn simulated(
 }
 
 /// Reads the pipe of the first `load` on the command line that has one.
-fn read_pipe(input: &LineSource) -> Result<Option<EarlyInput>, CommandError> {
-    let (LineSource::Shell(text) | LineSource::Text(text)) = input else { return Ok(None) };
+fn read_pipe(input: &LineSource) -> Option<EarlyInput> {
+    let (LineSource::Shell(text) | LineSource::Text(text)) = input else { return None };
     let mut statements = text.lines().flat_map(|line| parse_line(line.as_bytes()));
-    statements.find_map(|input| EarlyInput::read(input.command()?).transpose()).transpose()
+    statements.find_map(|input| EarlyInput::read(input.command()?))
 }
 
 fn begins_with_dump(input: &LineSource) -> bool {

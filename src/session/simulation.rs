@@ -13,7 +13,7 @@
 //! `tests/integration/fuzzing/sessions.rs` and `tests/integration/fuzzing/model.rs`.
 
 mod data_dir;
-mod inputs;
+mod early_input;
 mod journal;
 mod narration;
 mod player;
@@ -37,7 +37,7 @@ use kvsim_sim::api::{Backend, Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
-pub use self::inputs::EarlyInput;
+pub use self::early_input::EarlyInput;
 pub use self::journal::Branch;
 use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
@@ -301,20 +301,15 @@ impl Simulation {
         let ParsedCommand { command, effect, .. } = parsed;
         let stops_clients = player::stops_clients(&command);
 
-        // Run the command. If it reads a file or a pipe, keep a copy of that input for replays.
+        // Run the command. If it reads a file or a pipe, the entry keeps what replays need.
         let mut entry = Entry::new(typed, Action::Nothing);
         let hash_before = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
-        let early_input = EarlyInput::take_for(&mut self.early_input, &command);
-        let open_input = |path: &Path| match &early_input {
-            Some(_) => inputs::reopen(early_input.clone()),
-            None => self.journal.inputs.open(path),
-        };
-        let mut file = CommandFile { open_input: &open_input, is_replay: false, kept: None };
+        let mut file = CommandFile::new(&self.journal.inputs);
+        file.early_rows = EarlyInput::take_for(&mut self.early_input, &command);
         let result =
             self.player.play_command(&mut entry, &command, effect, &mut file, &mut on_progress);
         entry.file = file.kept;
-        let input = early_input.or_else(|| self.journal.inputs.finish());
         let has_run_events = self.cluster().inspect().event_hash() != hash_before;
         let has_taken_time = entry.outcome.ended != entry.outcome.began;
 
@@ -333,7 +328,6 @@ impl Simulation {
             entry.answer = self.capture(&result);
         } else {
             entry.action = Action::Execute(command, effect);
-            entry.input = input;
         }
         self.push(entry);
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use kvsim_core::types::Duration;
 
 use crate::command::decoding;
-use crate::command::files::{self, InputFile, OpenFn};
+use crate::command::files::{self, InputFile};
 
 /// Reads the rows of one file format from an [`Input`]. A row may span several lines.
 pub trait Rows {
@@ -46,7 +46,7 @@ pub struct Pair {
 }
 
 /// A problem with a file, and its remedy.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileProblem {
     pub problem: String,
     pub remedy: &'static str,
@@ -76,12 +76,8 @@ pub struct Input {
 }
 
 impl Input {
-    pub fn open(
-        path: &Path,
-        open_input: OpenFn<'_>,
-        max_line: usize,
-    ) -> Result<Input, FileProblem> {
-        let InputFile { reader, size } = open_input(path)?;
+    pub fn open(path: &Path, max_line: usize) -> Result<Input, FileProblem> {
+        let InputFile { reader, size } = files::open_input(path)?;
         check_size(size)?;
         Ok(Input {
             reader: decoding::decoded(reader)?,
@@ -179,9 +175,8 @@ pub fn bad_line(number: u64, what: &str) -> FileProblem {
 
 /// Returns the problem of a row that cannot hold a value within the limit.
 pub fn too_long(number: u64) -> FileProblem {
-    let problem = format!("line {number} is too long for a key and a value");
-    FileProblem { problem, remedy: "fix the line, or raise `--max-value` (up to 16MiB)" }
+    bad_line(number, "is too long for a key and a value")
 }
 
-/// The limit of a file or a pipe, whose rows wait in a temporary file until all are checked.
+/// The limit of a file or a pipe, whose rows wait in a temporary file.
 const MAX_FILE_GIB: u64 = 4;

@@ -100,9 +100,7 @@ impl TableReader {
         place.copy_line(&self.input.line, self.delimiter, self.is_spaced, row);
         while place == Place::Quoted {
             if row.len() > self.input.max_line {
-                let problem = format!("line {first_line} has an unclosed quote, or is too long");
-                let remedy = "close the quote, or raise `--max-value` (up to 16MiB)";
-                return Err(FileProblem { problem, remedy });
+                return Err(bad_line(first_line, "has an unclosed quote, or is too long"));
             }
             if !self.input.advance()? {
                 return Err(bad_line(first_line, "has a quote that is not closed"));

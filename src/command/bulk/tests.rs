@@ -14,7 +14,7 @@ use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
 use crate::command::response::LoadReport;
 use crate::command::spool::SpoolReader;
-use crate::command::{files, units};
+use crate::command::{CommandFile, InputSpool, units};
 
 mod checks;
 mod saved_files;
@@ -69,8 +69,18 @@ fn load_into(
 ) -> Result<LoadReport, CommandError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
-    let load = Load { path: file.path(), layout, options: &RequestOptions::default(), overwrites };
-    load.run(backend, &files::open_input, &mut |_| {})
+    load_file(backend, layout, overwrites, file.path())
+}
+
+fn load_file(
+    backend: &mut dyn CommandBackend,
+    layout: &FileLayout,
+    overwrites: bool,
+    path: &Path,
+) -> Result<LoadReport, CommandError> {
+    let rows = CommandFile::new(&InputSpool::default()).rows(path, layout, backend, &mut |_| {})?;
+    let load = Load { path, options: &RequestOptions::default(), overwrites };
+    load.run(backend, &rows, &mut |_| {})
 }
 
 fn read(cluster: &mut Cluster, key: &[u8]) -> ReadReport {
@@ -395,7 +405,7 @@ fn largest_value_loads_from_escaped_json() {
 fn overlong_line_is_not_split() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, "123\n1234\n").unwrap();
-    let mut input = Input::open(file.path(), &files::open_input, 4).unwrap();
+    let mut input = Input::open(file.path(), 4).unwrap();
     assert_eq!(input.advance(), Ok(true));
     assert_eq!(input.advance(), Err(input::too_long(2)));
 }

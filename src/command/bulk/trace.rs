@@ -1,45 +1,46 @@
-//! Reads the file of `clients --trace`. Its keys are checked, and copied to a [`Spool`] from which
-//! the clients take them one by one. So a trace of any length needs little memory, and a later
-//! change of the file does not matter.
+//! Reads the file of `clients --trace`. Its keys are checked, and kept as [`SpooledRows`] from
+//! which the clients take them one by one. So a trace of any length needs little memory, and a
+//! later change of the file does not matter.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, ErrorKind};
 
 use kvsim_core::types::Key;
 use kvsim_sim::cluster::Trace;
 
 use super::input::{FileProblem, Input, Pair, Row, Rows, bad_line};
+use super::spooled_rows::{RowWriter, SpooledRows, spool_problem};
 use super::{KEYS_PER_REPORT, lines, load, shown_name};
-use crate::command::files::OpenFn;
 use crate::command::grammar::{FileLayout, TraceFile};
 use crate::command::response::{Milestone, ProgressFn};
 use crate::command::spool::Spool;
-use crate::command::{CommandBackend, CommandError, decoding};
+use crate::command::{CommandError, decoding};
 
 /// The other columns of a row may be as large as a value of this size.
 const MAX_OTHER_BYTES: usize = 1 << 20;
 
+/// Parses a trace into the `spool`, as rows without a value.
 pub(in crate::command) fn read_trace(
     file: &TraceFile,
-    backend: &mut dyn CommandBackend,
-    open_input: OpenFn<'_>,
+    spool: &Spool,
+    mut must_stop: impl FnMut() -> bool,
     progress: ProgressFn<'_>,
-) -> Result<Trace, CommandError> {
-    let name = shown_name(&file.path);
+) -> Result<SpooledRows, CommandError> {
     let refuse = |FileProblem { problem, remedy }| {
-        CommandError::file(&name, &problem, "no new clients were started", remedy)
+        CommandError::file(&shown_name(&file.path), &problem, "no new clients were started", remedy)
     };
-    let mut rows = open(file, open_input).map_err(refuse)?;
-    let mut copy = BufWriter::new(Spool::default());
-    let mut count = 0;
+    let spool_error = |error| refuse(spool_problem(&error));
+    let mut rows = open(file).map_err(refuse)?;
+    let mut writer = RowWriter::new(spool);
     while let Some(row) = rows.next().map_err(refuse)? {
-        if backend.must_stop() {
+        if must_stop() {
             let detail = " before the new clients had started".to_owned();
             return Err(CommandError::stopped("clients", detail));
         }
         match row {
-            Row::Pair(pair) => {
-                keep(&pair, &mut copy).map_err(refuse)?;
-                count += 1;
+            Row::Pair(Pair { line, key, .. }) => {
+                check_key(line, &key).map_err(refuse)?;
+                let pair = Pair { line, key, value: Default::default(), ttl: None };
+                writer.push(&pair).map_err(spool_error)?;
             }
             Row::Skipped => {}
             Row::Bad(problem) => return Err(refuse(problem)),
@@ -49,55 +50,43 @@ pub(in crate::command) fn read_trace(
             progress(Milestone::Parsed(input.bytes_read, input.size));
         }
     }
-    if count == 0 {
+
+    let rows = writer.finish().map_err(spool_error)?;
+    if rows.count() == 0 {
         let problem = "the trace has no keys".to_owned();
         return Err(refuse(FileProblem { problem, remedy: "write one key on each line" }));
     }
+    Ok(rows)
+}
 
-    copy.flush().map_err(|error| refuse(spool_problem(&error)))?;
-    let mut reader = BufReader::new(copy.get_ref().since(0));
+/// Returns the trace that gives the clients the keys of `rows`, which came from `file`.
+pub(in crate::command) fn trace_of(file: &TraceFile, rows: &SpooledRows) -> Trace {
+    let name = shown_name(&file.path);
+    let mut keys = rows.iter().map(|row| Key::new(row?.key).map_err(io::Error::other));
     let next_key = move || {
-        read_key(&mut reader).map_err(|error| {
+        keys.next().unwrap_or(Err(ErrorKind::UnexpectedEof.into())).map_err(|error| {
             let FileProblem { problem, remedy } = spool_problem(&error);
             CommandError::file(&name, &problem, "the rest was not read", remedy).diagnostic()
         })
     };
-    Ok(Trace { remaining: count, next_key: Box::new(next_key) })
+    Trace { remaining: rows.count(), next_key: Box::new(next_key) }
 }
 
-fn open(file: &TraceFile, open_input: OpenFn<'_>) -> Result<Box<dyn Rows>, FileProblem> {
+fn open(file: &TraceFile) -> Result<Box<dyn Rows>, FileProblem> {
     let Some(table) = &file.table else {
-        let input = Input::open(&file.path, open_input, lines::max_line(MAX_OTHER_BYTES))?;
+        let input = Input::open(&file.path, lines::max_line(MAX_OTHER_BYTES))?;
         return Ok(Box::new(KeyLines(input)));
     };
     // The key doubles as the value, so that the other columns do not matter.
     let layout = FileLayout { value: table.key.clone(), ..table.clone() };
-    load::open(&file.path, &layout, open_input, MAX_OTHER_BYTES)
+    load::open(&file.path, &layout, MAX_OTHER_BYTES)
 }
 
-/// Appends the length and the bytes of a key to the `copy`.
-fn keep(Pair { line, key, .. }: &Pair, copy: &mut impl Write) -> Result<(), FileProblem> {
-    if !(1..=Key::MAX_LEN).contains(&key.len()) {
-        let problem = format!("has a key of {} bytes, not of 1 to {}", key.len(), Key::MAX_LEN);
-        return Err(bad_line(*line, &problem));
+fn check_key(line: u64, key: &[u8]) -> Result<(), FileProblem> {
+    if (1..=Key::MAX_LEN).contains(&key.len()) {
+        return Ok(());
     }
-    let length = (key.len() as u16).to_le_bytes();
-    copy.write_all(&length).and_then(|()| copy.write_all(key)).map_err(|it| spool_problem(&it))
-}
-
-fn read_key(copy: &mut impl Read) -> io::Result<Key> {
-    let mut length = [0; 2];
-    copy.read_exact(&mut length)?;
-    let mut bytes = vec![0; u16::from_le_bytes(length).into()];
-    copy.read_exact(&mut bytes)?;
-    Key::new(bytes).map_err(io::Error::other)
-}
-
-fn spool_problem(error: &io::Error) -> FileProblem {
-    FileProblem {
-        problem: format!("its keys cannot be kept in a temporary file ({error})"),
-        remedy: "check the free space of the directory for temporary files",
-    }
+    Err(bad_line(line, &format!("has a key of {} bytes, not of 1 to {}", key.len(), Key::MAX_LEN)))
 }
 
 /// A file with one key on each line.

@@ -22,10 +22,9 @@ use std::sync::Arc;
 use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::{ClusterConfig, Spoils};
 
-use super::inputs::{Inputs, KeptInput};
 use super::narration::Narration;
 use crate::command::numbers::counted;
-use crate::command::{Command, CommandError, Effect, KeptFile, escape};
+use crate::command::{Command, CommandError, Effect, InputSpool, KeptFile, escape};
 use crate::session::input::{LostStep, Typed, entered_by};
 
 /// The commands of a session.
@@ -40,7 +39,8 @@ pub struct Journal {
     last_id: u64,
     /// The approximate size of all entries.
     bytes: usize,
-    pub inputs: Inputs,
+    /// The rows and texts that the entries have read from their files.
+    pub inputs: InputSpool,
 }
 
 /// A copy of a journal's entries, to which the session can return after it has gone another way.
@@ -63,8 +63,6 @@ pub struct Entry {
     pub action: Action,
     /// `None` if the action runs to its end.
     pub stop: Option<Stop>,
-    /// The bytes that the action has read from a file or a pipe.
-    pub input: Option<KeptInput>,
     /// What the action has learnt from its file.
     pub file: Option<KeptFile>,
     /// The response, if a replay cannot reproduce it.

@@ -15,7 +15,6 @@
 
 use std::hash::{Hash, Hasher};
 use std::iter;
-use std::path::Path;
 use std::sync::Arc;
 
 use kvsim_core::types::{Duration, ErrorCode, Level, Time};
@@ -23,7 +22,6 @@ use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoil
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptions};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use super::inputs;
 use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::grammar::{DataCommand, SimulatorCommand, TransactionCommand};
@@ -98,10 +96,7 @@ impl Player {
     /// Runs the action of an entry, and sets its outcome.
     pub fn play(&mut self, entry: &mut Entry, progress: ProgressFn<'_>) {
         if let Action::Execute(command, effect) = entry.action.clone() {
-            let input = entry.input.clone();
-            let open_input = |_: &Path| inputs::reopen(input.clone());
-            let kept = entry.file.clone();
-            let mut file = CommandFile { open_input: &open_input, is_replay: true, kept };
+            let mut file = CommandFile::replayed(entry.file.clone());
             let old = entry.outcome;
             let result = self.play_command(entry, &command, effect, &mut file, progress);
             // Looking changes nothing, not even the report of a later replay.

@@ -97,11 +97,6 @@ fn session_caveats(simulation: &Simulation) -> Vec<String> {
             caveats.push(caveat.to_owned());
         }
     }
-    // The journal has failed to keep a copy of a file that a command read.
-    if simulation.journal.inputs.error().is_some() {
-        let caveat = "the script works only while the files that it reads are unchanged";
-        caveats.push(caveat.to_owned());
-    }
     if simulation.journal.is_full() {
         caveats.push(format!(
             "the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"
@@ -146,7 +141,7 @@ fn caveat(entry: &Entry) -> Option<String> {
         }
         Some(path) if paths::is_stream(path) => return None,
         Some(_) => "fails while its file exists",
-        _ if entry.input.is_some() => "needs its file to be unchanged",
+        _ if entry.file.is_some() => "needs its file to be unchanged",
         _ => return None,
     };
     Some(format!("`{}` {problem}", entry.text()))

@@ -5,7 +5,6 @@ mod power_cut;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::BufRead;
 
 use kvsim_core::types::Time;
 
@@ -459,18 +458,6 @@ fn replay_reads_each_version_of_a_file() {
     assert!(
         matches!(replayed, Response::Replayed { change, .. } if change.effects.notes.is_empty())
     );
-}
-
-#[test]
-fn partly_read_input_does_not_look_complete() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, "first\nsecond\n").unwrap();
-    let inputs = inputs::Inputs::default();
-    inputs.open(file.path()).unwrap().reader.skip_until(b'\n').unwrap();
-
-    let mut lines = inputs::reopen(inputs.finish()).unwrap().reader.lines();
-    assert_eq!(lines.next().unwrap().unwrap(), "first");
-    assert!(lines.next().unwrap().is_err());
 }
 
 /// A command that is left out of a replay must change nothing: `check` once did.

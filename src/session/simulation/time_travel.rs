@@ -31,7 +31,7 @@ use super::Simulation;
 use super::journal::{
     Action, Branch, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
 };
-use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, replay};
+use super::replay::{NEW_SESSION, ReplayError, replay};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Effect, Response, UsageError};
@@ -332,10 +332,6 @@ impl Simulation {
             let why =
                 format!("this session's commands have filled the journal of {MAX_JOURNAL_MIB} MiB");
             return Err(ReplayError::impossible(why, NEW_SESSION));
-        }
-        if let Some(error) = self.journal.inputs.error() {
-            let why = format!("the loaded data could not be kept in a temporary file ({error})");
-            return Err(ReplayError::impossible(why, LARGER_TMPDIR));
         }
         Ok(self.journal.past().cloned().collect())
     }

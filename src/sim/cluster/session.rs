@@ -44,6 +44,12 @@ impl SessionControl<'_> {
         self.world.ctrl_c.flag = flag;
     }
 
+    /// Returns true if Ctrl-C was pressed. This does not count as a poll, so it suits work that a
+    /// replay skips.
+    pub fn is_ctrl_c_pressed(&self) -> bool {
+        self.world.ctrl_c.is_pressed()
+    }
+
     /// Returns how often the cluster has checked the interrupt flag.
     pub fn interrupt_checks(&self) -> u64 {
         self.world.ctrl_c.checks()

@@ -411,3 +411,34 @@ fn dump_with_the_name_of_a_csv_file_is_not_misread() {
     let error = text(&output.stderr);
     assert!(error.contains("line 1 has tabs, so nothing was loaded"), "{error}");
 }
+
+#[cfg(unix)]
+#[test]
+fn only_a_large_load_needs_a_tmpdir() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |rows: usize| {
+        kvsim(folder.path())
+            .args(["-c", "load -; put c 3; back; count"])
+            .env("TMPDIR", "missing")
+            .write_stdin(format!("a\t{}\n", "x".repeat(1_000_000)).repeat(rows))
+            .output()
+            .unwrap()
+    };
+    let small = run(2);
+    assert!(small.status.success() && text(&small.stdout).ends_with("\n1 key\n"), "{small:?}");
+    let error = text(&run(17).stderr);
+    assert!(error.contains("nothing was loaded") && error.contains("set `TMPDIR`"), "{error}");
+}
+
+/// A pipe is parsed before the data directory is opened.
+#[test]
+fn error_of_a_pipe_waits_for_its_load() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = kvsim(folder.path())
+        .args(["--data-dir", "d", "-c", "put a 1; load - --as csv"])
+        .write_stdin("a,b;c\n1,2;3\n")
+        .output()
+        .unwrap();
+    assert!(text(&output.stdout).contains("PUT a = 1"), "{output:?}");
+    assert!(text(&output.stderr).contains("the delimiter could be"), "{output:?}");
+}

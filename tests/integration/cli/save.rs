@@ -487,17 +487,19 @@ fn save_replays_to_the_live_recording() {
 #[test]
 fn session_that_cannot_be_replayed_needs_the_flag() {
     let folder = tempdir().unwrap();
+    let rows = format!("a\t{0}\nb\t{0}\n", "x".repeat(600_000));
+    let mut load = kvsim(folder.path());
+    load.args(["--data-dir", "large", "-c", "load -"]).write_stdin(rows).assert().success();
     let run = |flags: &[&str]| {
         kvsim(folder.path())
-            .args(["-c", "load -; save a.html"])
+            .args(["--data-dir", "large", "-c", "put c 3; save a.html"])
             .args(flags)
             .env("TMPDIR", "missing")
-            .write_stdin(format!("a\t{}\n", "x".repeat(600_000)).repeat(2))
             .output()
             .unwrap()
     };
     let error = text(&run(&[]).stderr);
-    assert!(error.contains("could not be kept"), "{error}");
+    assert!(error.contains("could not be copied"), "{error}");
     assert!(error.contains("--save FILE"), "{error}");
     assert!(run(&["--save", "b.html"]).status.success());
 }

@@ -4,11 +4,11 @@
 use kvsim_core::types::{Diagnostic, ErrorCode, Key, Level, Value};
 use kvsim_sim::api::RequestOptions;
 
+use super::parsed::ParsedFile;
 use super::{Load, stopped_early};
 use crate::command::bulk::KEYS_PER_REPORT;
 use crate::command::bulk::input::Pair;
 use crate::command::bulk::reads::read_keys;
-use crate::command::bulk::spool::Spool;
 use crate::command::bulk::window::MAX_BYTES;
 use crate::command::numbers::grouped;
 use crate::command::response::{Milestone, ProgressFn};
@@ -21,7 +21,7 @@ type Stored = Option<(Value, bool)>;
 pub(super) fn check(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
-    spool: &mut Spool,
+    spool: &ParsedFile,
     progress: ProgressFn<'_>,
 ) -> Result<(), CommandError> {
     let total = spool.keys();

@@ -2,11 +2,11 @@
 
 use kvsim_sim::api::RequestOptions;
 
+use super::parsed::ParsedFile;
 use super::{Load, stopped_early};
 use crate::command::CommandBackend;
 use crate::command::bulk::input::Pair;
 use crate::command::bulk::shown_name;
-use crate::command::bulk::spool::Spool;
 use crate::command::bulk::window::{FailedPut, PutWindow};
 use crate::command::error::{CommandError, keys_loaded};
 use crate::command::response::{Milestone, ProgressFn};
@@ -19,7 +19,7 @@ const ROWS_PER_REPORT: u64 = 500;
 pub(super) fn put_all(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
-    spool: &mut Spool,
+    spool: &ParsedFile,
     progress: ProgressFn<'_>,
 ) -> Result<PutWindow, CommandError> {
     let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {

@@ -125,6 +125,24 @@ fn bad_rows_are_counted() {
 }
 
 #[test]
+fn large_values_count_among_the_bad_rows() {
+    let large = format!("a\t{}\n", "x".repeat(101));
+    let error = |file: &str| {
+        let config = ClusterConfig { max_value: 100, ..ClusterConfig::default() };
+        try_load(&mut Cluster::open(config, Backing::Memory).unwrap().0, file).unwrap_err()
+    };
+    for (file, first, count) in [
+        (format!("b\t1\n{large}bad\n{large}"), "line 2 of", "of 3 bad rows"),
+        (format!("b\t1\nbad\n{large}"), "line 2 has no tab", "of 2 bad rows"),
+        (format!("b\t1\n{large}{}", "bad\n".repeat(2_000)), "line 2 of", "at least 1,000"),
+        (large.repeat(2_000), "line 1 of", "at least 1,000"),
+    ] {
+        let error = error(&file);
+        assert!(error.contains(first) && error.contains(count), "{error}");
+    }
+}
+
+#[test]
 fn large_value_names_the_limit_in_every_format() {
     let formats = [
         (None, "a\tVALUE\n"),
@@ -133,7 +151,7 @@ fn large_value_names_the_limit_in_every_format() {
         (Some(FileFormat::JsonLines), r#"{"key":"a","value":"VALUE"}"#),
     ];
     for (format, template) in formats {
-        // The second size is beyond the longest line.
+        // The second size is beyond the longest line that could hold a value of 100 bytes.
         for size in [101, 20_000] {
             let config = ClusterConfig { max_value: 100, ..ClusterConfig::default() };
             let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
@@ -145,14 +163,14 @@ fn large_value_names_the_limit_in_every_format() {
     }
 }
 
+/// Only Unix makes the file sparse.
+#[cfg(unix)]
 #[test]
 fn file_beyond_the_limits_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let huge = |_: &Path| Ok(files::InputFile { reader: Box::new(io::empty()), size: 5 << 30 });
-    let options = &RequestOptions::default();
-    let load =
-        Load { path: file.path(), layout: &FileLayout::default(), options, overwrites: true };
-    let error = load.run(&mut cluster(), &huge, &mut |_| {}).unwrap_err().to_string();
+    file.as_file().set_len(5 << 30).unwrap();
+    let result = load_file(&mut cluster(), &FileLayout::default(), true, file.path());
+    let error = result.unwrap_err().to_string();
     assert!(error.contains("larger than 4 GiB"), "{error}");
 }
 

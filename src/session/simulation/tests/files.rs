@@ -85,3 +85,22 @@ fn replay_repeats_the_failure_of_a_file() {
     assert!(world.outcome(1).result.has_failed);
     assert_eq!(fs::read(path).unwrap(), b"mine");
 }
+
+#[test]
+fn replay_judges_the_rows_by_its_own_limit() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("a\t1\nb\t{}\nc\t3\n", "x".repeat(20_000))).unwrap();
+    let config = ClusterConfig { nodes: 3, max_value: 100, ..ClusterConfig::default() };
+    let options = SimulationOptions::new(config.clone());
+    let simulation = Simulation::open(&options, None, false, CtrlC::default()).unwrap().0;
+    let mut world = World { simulation, ended: Vec::new() };
+    world.error(&format!("load '{}'", file.path().display()));
+    drop(file);
+
+    for (max_value, keys) in [(20_000, 3), (19_999, 0)] {
+        let past = world.simulation.replayable_past().ok().unwrap();
+        let config = ClusterConfig { max_value, ..config.clone() };
+        assert!(world.simulation.rebuild(config, 1, past, &mut NoProgress).is_ok());
+        assert_eq!(world.cluster().inspect().count(), keys);
+    }
+}

@@ -442,13 +442,19 @@ fn e140_directory_opens_without_flag() {
 
 #[cfg(unix)]
 #[test]
-fn e142_large_load_is_undone_with_a_tmpdir() {
-    let workspace = Workspace::new();
+fn e142_large_directory_is_rolled_back_with_a_tmpdir() {
     let run = |tmpdir: &str| {
-        kvsim(workspace.0.path())
-            .args(["-c", "load -; put c 3; back; count"])
+        let workspace = Workspace::new();
+        let program = || kvsim(workspace.0.path());
+        let rows = format!("a\t{0}\nb\t{0}\n", "x".repeat(600_000));
+        program()
+            .args(["--data-dir", "large", "-c", "load -"])
+            .write_stdin(rows)
+            .assert()
+            .success();
+        program()
+            .args(["--data-dir", "large", "-c", "put c 3; back; count"])
             .env("TMPDIR", workspace.0.path().join(tmpdir))
-            .write_stdin(format!("a\t{0}\nb\t{0}\n", "x".repeat(600_000)))
             .output()
             .unwrap()
     };
