@@ -29,8 +29,8 @@ use crate::command::grammar::{
 };
 use crate::command::units::check_ops;
 use crate::command::{
-    self, Command, CommandBackend, CommandError, CommandResult, Effect, Hints, Milestone,
-    ParsedCommand, RealCluster, Response, Work,
+    self, Command, CommandBackend, CommandError, CommandFile, CommandResult, Effect, Hints,
+    InputSpool, Milestone, ParsedCommand, RealCluster, Response, Work,
 };
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 
@@ -197,10 +197,13 @@ fn run_plain(
     command: Command,
     progress: &mut dyn Progress,
 ) -> CommandResult {
+    let mut file = CommandFile::new(&InputSpool::default());
+
     // A guest needs a permit for the space that `fill` or `load` will use. Inside a transaction it
     // needs none, because these commands are refused there.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
-        cluster.permit = match demand::estimate(&command) {
+        let show = &mut |milestone| progress.show(milestone);
+        cluster.permit = match demand::estimate(&command, &mut file, cluster, show)? {
             Some(demand) => cluster.admit(demand)?,
             None => None,
         };
@@ -226,7 +229,7 @@ fn run_plain(
         _ => {}
     }
 
-    let response = command::execute(cluster, command, &mut |milestone| progress.show(milestone));
+    let response = command::execute_with(cluster, command, &mut file, &mut |it| progress.show(it));
     cluster.put_mode = PutMode::Plain;
     cluster.permit = None;
 

@@ -33,18 +33,23 @@ fn full_cache_keeps_its_keys() {
 
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
-fn piped_load_stops_at_its_share() {
+fn share_of_a_load_is_that_of_its_last_rows() {
     let server = Server::start("redis", "redis-server --port PORT --maxmemory 10mb");
-    let lines: String =
-        (0..100).map(|number| format!("{number}\t{}\n", "x".repeat(50_000))).collect();
+    let lines = |keys: u32| -> String {
+        (0..100).map(|number| format!("{}\t{}\n", number % keys, "x".repeat(50_000))).collect()
+    };
     let mut command = crate::cli::kvsim(server.folder.path());
     let run = Run::from_command(
         command
             .args(["--connect", &server.url, "--timeout", PATIENT, "-c", "load -"])
-            .write_stdin(lines),
+            .write_stdin(lines(100)),
     );
     assert_eq!(run.codes(), ["KV-E124"]);
-    assert!((1..20).contains(&server.count()));
+    assert_eq!(server.count(), 0);
+
+    fs::write(server.folder.path().join("repeated.tsv"), lines(2)).unwrap();
+    assert_eq!(server.run("load repeated.tsv").codes(), [""; 0]);
+    assert_eq!(server.count(), 2);
 }
 
 #[test]
