@@ -131,7 +131,7 @@ pub(crate) fn open_input(path: &Path) -> io::Result<InputFile> {
     }
     let file = open(path)?;
     let size = file.metadata()?.len();
-    Ok(InputFile { reader: Box::new(BufReader::new(file)), size })
+    Ok(InputFile { reader: Box::new(BufReader::with_capacity(READ_BYTES, file)), size })
 }
 
 /// Opens a file for reading.
@@ -303,6 +303,8 @@ const EXISTING_SAVE_HINT: &str =
 pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with `--trust`";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.
 pub(crate) const MAX_TEXT_MIB: u64 = 16;
+/// The size of each read from an input file. A thousand small rows share a system call.
+const READ_BYTES: usize = 64 << 10;
 /// The longest path that Linux takes. It bounds the work of [`resolve`].
 const MAX_PATH_BYTES: usize = 4_096;
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use csv::StringRecord;
 use kvsim_core::types::prose::first_names;
 
-use super::input::{FileProblem, Pair, bad_line};
-use crate::command::escape;
+use super::input::{FileProblem, Pair, ParsedPair, bad_line};
 use crate::command::grammar::FileLayout;
 use crate::command::numbers::plural;
+use crate::command::{escape, formula};
 
 /// The columns of a file, and the indexes of those with the key and the value.
 pub struct Columns {
@@ -110,7 +111,11 @@ impl Columns {
     }
 
     /// Returns the key and the value of the row that begins on `line`.
-    pub fn pair(&self, line: u64, row: &[&str]) -> Result<Pair, FileProblem> {
+    pub fn pair<'a>(
+        &self,
+        line: u64,
+        row: &'a StringRecord,
+    ) -> Result<ParsedPair<'a>, FileProblem> {
         if !(self.names.len()..=self.width).contains(&row.len()) {
             let columns = plural(row.len(), "column");
             let mut problem = bad_line(line, &format!("has {columns} instead of {}", self.width));
@@ -119,19 +124,19 @@ impl Columns {
             }
             return Err(problem);
         }
-        if row[self.names.len()..].iter().any(|cell| !cell.trim().is_empty()) {
+        if row.iter().skip(self.names.len()).any(|cell| !cell.trim().is_empty()) {
             let problem = format!("line {line} has text in a column without a name");
             return Err(FileProblem { problem, remedy: "name that column in the header" });
         }
 
         let value = match self.value {
-            Some(index) => row[index].to_owned(),
+            Some(index) => text_of(&row[index]).as_bytes().into(),
             None => {
-                let fields = self.names.iter().zip(row.iter().copied());
-                serde_json::Value::from_iter(fields).to_string()
+                let fields = self.names.iter().zip(row.iter().map(text_of));
+                serde_json::Value::from_iter(fields).to_string().into_bytes().into()
             }
         };
-        Ok(Pair { line, key: row[self.key].into(), value: value.into(), ttl: None })
+        Ok(Pair { line, key: text_of(&row[self.key]).as_bytes().into(), value, ttl: None })
     }
 
     /// Says where the keys and the values came from.
@@ -155,6 +160,11 @@ impl Columns {
             None => format!("column {}", index + 1),
         }
     }
+}
+
+/// Returns a `cell` without the apostrophe that guards a formula.
+pub fn text_of(cell: &str) -> &str {
+    formula::unguarded(cell).unwrap_or(cell)
 }
 
 /// Returns the index of the column with the `wanted` name, or else with that number, or else of

@@ -1,5 +1,6 @@
 //! Line-by-line input for `load`, and the types shared by all format readers.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 use std::mem;
 use std::path::Path;
@@ -13,7 +14,7 @@ use crate::command::files::{self, InputFile};
 pub trait Rows {
     /// Returns the next row, or `None` at the end of the file. After an error, the rest of the file
     /// cannot be read.
-    fn next(&mut self) -> Result<Option<Row>, FileProblem>;
+    fn next(&mut self) -> Result<Option<Row<'_>>, FileProblem>;
 
     /// Returns the input, which knows how much of the file has been read.
     fn input(&self) -> &Input;
@@ -22,28 +23,31 @@ pub trait Rows {
     fn notes(&self) -> Vec<String>;
 }
 
-pub enum Row {
-    Pair(Pair),
+pub enum Row<'a> {
+    Pair(ParsedPair<'a>),
     /// An empty row, or the header. It is returned so that Ctrl-C can stop endless empty lines.
     Skipped,
     /// A row that cannot be loaded. The next one can still be read.
     Bad(FileProblem),
 }
 
-impl From<Result<Pair, FileProblem>> for Row {
-    fn from(parsed: Result<Pair, FileProblem>) -> Row {
+impl<'a> From<Result<ParsedPair<'a>, FileProblem>> for Row<'a> {
+    fn from(parsed: Result<ParsedPair<'a>, FileProblem>) -> Row<'a> {
         parsed.map_or_else(Row::Bad, Row::Pair)
     }
 }
 
 /// A key, its value and its remaining TTL.
-pub struct Pair {
+pub struct Pair<Bytes = Vec<u8>> {
     /// The line on which its row begins.
     pub line: u64,
-    pub key: Vec<u8>,
-    pub value: Vec<u8>,
+    pub key: Bytes,
+    pub value: Bytes,
     pub ttl: Option<Duration>,
 }
+
+/// A pair that borrows from the text of its row, unless that had to be decoded.
+pub type ParsedPair<'a> = Pair<Cow<'a, [u8]>>;
 
 /// A problem with a file, and its remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,10 +1,11 @@
 //! JSON Lines: one object per line. Strings are stored unquoted, and other values verbatim.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use super::input::{FileProblem, Input, Pair, Row, Rows, bad_line};
+use super::input::{FileProblem, Input, Pair, ParsedPair, Row, Rows, bad_line};
 use crate::command::escape;
 use crate::command::grammar::FileLayout;
 
@@ -32,21 +33,21 @@ impl JsonReader {
         JsonReader { input, key_field, value_field }
     }
 
-    fn parse(&self) -> Result<Pair, FileProblem> {
+    fn parse(&self) -> Result<ParsedPair<'_>, FileProblem> {
         let line = self.input.text()?.trim_ascii();
         let object: Object = serde_json::from_str(line).map_err(|_| self.invalid_json())?;
         let key = self.text_of(&object, &self.key_field)?;
         let value = match &self.value_field {
             Some(name) => self.text_of(&object, name)?,
-            None => line.into(),
+            None => line.as_bytes().into(),
         };
         Ok(Pair { line: self.input.line_number, key, value, ttl: None })
     }
 
     /// Returns the field `name`: a string without its quotes, and any other value as it is written.
-    fn text_of(&self, object: &Object, name: &str) -> Result<Vec<u8>, FileProblem> {
+    fn text_of<'a>(&self, object: &Object<'a>, name: &str) -> Result<Cow<'a, [u8]>, FileProblem> {
         let number = self.input.line_number;
-        let Some(value) = object.get(name) else {
+        let Some(&value) = object.get(name) else {
             return Err(FileProblem {
                 problem: format!("line {number} has no {}", field(name)),
                 remedy: "choose top-level fields with `--key` and `--value`",
@@ -54,13 +55,16 @@ impl JsonReader {
         };
 
         match value.get() {
+            json if json.starts_with('"') && !json.contains('\\') => {
+                Ok(json.trim_matches('"').as_bytes().into())
+            }
             json if json.starts_with('"') => {
                 let text: String = serde_json::from_str(json).map_err(|_| self.invalid_json())?;
-                Ok(text.into_bytes())
+                Ok(text.into_bytes().into())
             }
             // All such records would share one key.
             "null" if name == self.key_field => Err(bad_line(number, "has null as its key")),
-            json => Ok(json.into()),
+            json => Ok(json.as_bytes().into()),
         }
     }
 
@@ -78,7 +82,7 @@ impl JsonReader {
 }
 
 impl Rows for JsonReader {
-    fn next(&mut self) -> Result<Option<Row>, FileProblem> {
+    fn next(&mut self) -> Result<Option<Row<'_>>, FileProblem> {
         if !self.input.advance()? {
             return Ok(None);
         }

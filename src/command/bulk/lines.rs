@@ -16,7 +16,7 @@
 use kvsim_core::types::{Duration, Key};
 
 use super::escapes::Escapes;
-use super::input::{FileProblem, Input, Pair, Row, Rows, bad_line, packing};
+use super::input::{FileProblem, Input, Pair, ParsedPair, Row, Rows, bad_line, packing};
 use super::json_lines::ARRAY_REMEDY;
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{decoding, escape, units};
@@ -60,7 +60,7 @@ impl LineReader {
 }
 
 impl Rows for LineReader {
-    fn next(&mut self) -> Result<Option<Row>, FileProblem> {
+    fn next(&mut self) -> Result<Option<Row<'_>>, FileProblem> {
         let follows_return = self.input.line.ends_with(b"\r");
         if !self.input.advance()? {
             return Ok(None);
@@ -143,7 +143,8 @@ impl Quirks {
             self.header_line = Some(number);
         }
         let is_plain = !line.starts_with(b"\t");
-        if is_plain && line.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")) {
+        let begins_cell = |at: usize| at == 0 || line[at - 1] == b'\t';
+        if is_plain && memchr::memchr_iter(b'"', line).any(begins_cell) {
             self.quoted_cells += 1;
         }
         if is_plain && memchr::memchr_iter(b'\t', line).nth(1).is_some() {
@@ -182,18 +183,18 @@ pub(super) const fn max_line(max_value: usize) -> usize {
 }
 
 /// Returns the key and the value in the `text` of a line, or what is wrong with it.
-pub fn parse_line(line: u64, text: &[u8]) -> Result<Pair, &'static str> {
+pub fn parse_line(line: u64, text: &[u8]) -> Result<ParsedPair<'_>, &'static str> {
     if let Some((key, rest)) = quoted_field(text)
         && let Some((value, rest)) = quoted_field(rest)
     {
-        return Ok(Pair { line, key, value, ttl: parse_ttl(rest)? });
+        return Ok(Pair { line, key: key.into(), value: value.into(), ttl: parse_ttl(rest)? });
     }
 
     // The line is not quoted, so split it at its first tab.
-    let Some(tab) = text.iter().position(|byte| *byte == b'\t') else {
+    let Some(tab) = memchr::memchr(b'\t', text) else {
         return Err("has no tab between key and value");
     };
-    Ok(Pair { line, key: text[..tab].to_vec(), value: text[tab + 1..].to_vec(), ttl: None })
+    Ok(Pair { line, key: text[..tab].into(), value: text[tab + 1..].into(), ttl: None })
 }
 
 /// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for

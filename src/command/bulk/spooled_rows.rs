@@ -11,7 +11,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 
 use kvsim_core::types::Duration;
 
-use super::input::{FileProblem, Pair};
+use super::input::{FileProblem, Pair, ParsedPair};
 use crate::command::spool::{Spool, SpoolReader};
 
 /// Appends rows to a spool, which nothing else may write to meanwhile.
@@ -35,7 +35,7 @@ impl RowWriter {
     }
 
     /// Appends a row whose key and value are within the limits of the store.
-    pub fn push(&mut self, Pair { line, key, value, ttl }: &Pair) -> io::Result<()> {
+    pub fn push(&mut self, Pair { line, key, value, ttl }: &ParsedPair) -> io::Result<()> {
         // No TTL is zero.
         let ttl = ttl.map_or(0, |ttl| ttl.as_micros());
         let key_length = u16::try_from(key.len()).expect("the key has been checked");

@@ -10,7 +10,7 @@ use std::mem;
 
 use csv::{QuoteStyle, StringRecord};
 
-use super::columns::Columns;
+use super::columns::{Columns, text_of};
 use super::delimiter;
 use super::escapes::Escapes;
 use super::input::{FileProblem, Input, Row, Rows, bad_line};
@@ -130,7 +130,7 @@ impl TableReader {
 }
 
 impl Rows for TableReader {
-    fn next(&mut self) -> Result<Option<Row>, FileProblem> {
+    fn next(&mut self) -> Result<Option<Row<'_>>, FileProblem> {
         if !self.input.advance()? {
             return Ok(None);
         }
@@ -144,20 +144,20 @@ impl Rows for TableReader {
             Err(problem) => return Ok(Some(Row::Bad(problem))),
         }
 
-        let unguard =
-            |cell| formula::unguarded(cell).inspect(|_| self.unguarded += 1).unwrap_or(cell);
-        let cells: Vec<&str> = self.cells.iter().map(unguard).collect();
+        let row = &self.cells;
+        self.unguarded += row.iter().filter_map(formula::unguarded).count() as u64;
+        let texts = || row.iter().map(text_of).collect::<Vec<_>>();
         if let Some(columns) = &self.columns {
             if !mem::replace(&mut self.has_second_row, true) {
-                columns.check_no_title(line, &cells)?;
+                columns.check_no_title(line, &texts())?;
             }
-            return Ok(Some(columns.pair(line, &cells).into()));
+            return Ok(Some(columns.pair(line, row).into()));
         }
 
         // The first row defines the columns. It is a record only if the file has no header.
-        let columns = self.columns.insert(Columns::choose(line, &cells, &self.layout)?);
+        let columns = self.columns.insert(Columns::choose(line, &texts(), &self.layout)?);
         let is_record = self.layout.no_header;
-        Ok(Some(if is_record { columns.pair(line, &cells).into() } else { Row::Skipped }))
+        Ok(Some(if is_record { columns.pair(line, row).into() } else { Row::Skipped }))
     }
 
     fn input(&self) -> &Input {
@@ -190,20 +190,31 @@ impl Rows for TableReader {
 fn check_quotes(cells: &StringRecord, raw: &[u8], line: u64) -> Result<(), FileProblem> {
     let mut rest = raw;
 
-    // Encode each cell again, and expect it at the start of the remaining text.
+    // Expect each cell at the start of the remaining text.
     for cell in cells {
-        let encoded = if rest.starts_with(b"\"") {
-            &format!("\"{}\"", cell.replace('"', "\"\""))
-        } else {
-            cell
+        let after_cell = match rest.strip_prefix(b"\"") {
+            Some(quoted) => strip_quoted(quoted, cell),
+            None => rest.strip_prefix(cell.as_bytes()),
         };
-        let Some(after_cell) = rest.strip_prefix(encoded.as_bytes()) else {
+        let Some(after_cell) = after_cell else {
             return Err(bad_line(line, "has text after a closing quote"));
         };
         // Skip the delimiter or the line end.
         rest = after_cell.get(1..).unwrap_or_default();
     }
     Ok(())
+}
+
+/// Returns what follows a quoted `cell` and its closing quote, if `raw` begins with them.
+fn strip_quoted<'a>(mut raw: &'a [u8], cell: &str) -> Option<&'a [u8]> {
+    for part in cell.split_inclusive('"') {
+        raw = raw.strip_prefix(part.as_bytes())?;
+        // A quote inside the cell is doubled.
+        if part.ends_with('"') {
+            raw = raw.strip_prefix(b"\"")?;
+        }
+    }
+    raw.strip_prefix(b"\"")
 }
 
 /// Formats a key and a value as one row, quoted where needed.

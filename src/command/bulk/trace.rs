@@ -2,6 +2,7 @@
 //! which the clients take them one by one. So a trace of any length needs little memory, and a
 //! later change of the file does not matter.
 
+use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 
 use kvsim_core::types::Key;
@@ -39,7 +40,7 @@ pub(in crate::command) fn read_trace(
         match row {
             Row::Pair(Pair { line, key, .. }) => {
                 check_key(line, &key).map_err(refuse)?;
-                let pair = Pair { line, key, value: Default::default(), ttl: None };
+                let pair = Pair { line, key, value: Cow::default(), ttl: None };
                 writer.push(&pair).map_err(spool_error)?;
             }
             Row::Skipped => {}
@@ -93,7 +94,7 @@ fn check_key(line: u64, key: &[u8]) -> Result<(), FileProblem> {
 struct KeyLines(Input);
 
 impl Rows for KeyLines {
-    fn next(&mut self) -> Result<Option<Row>, FileProblem> {
+    fn next(&mut self) -> Result<Option<Row<'_>>, FileProblem> {
         let input = &mut self.0;
         if !input.advance()? {
             return Ok(None);
@@ -109,7 +110,7 @@ impl Rows for KeyLines {
             let remedy = "if the file is a table, name the column of its keys with `--key`";
             return Err(FileProblem { problem: format!("line {line} has a tab"), remedy });
         }
-        Ok(Some(Row::Pair(Pair { line, key: key.to_vec(), value: Vec::new(), ttl: None })))
+        Ok(Some(Row::Pair(Pair { line, key: key.into(), value: Cow::default(), ttl: None })))
     }
 
     fn input(&self) -> &Input {

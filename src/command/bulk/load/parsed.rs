@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{format, open, refuse, stopped_early};
 use crate::command::bulk::KEYS_PER_REPORT;
-use crate::command::bulk::input::{FileProblem, Input, Pair, Row};
+use crate::command::bulk::input::{FileProblem, Input, Pair, ParsedPair, Row};
 use crate::command::bulk::spooled_rows::{RowWriter, SpooledRows, spool_problem};
 use crate::command::grammar::{FileFormat, FileLayout};
 use crate::command::numbers::grouped;
@@ -272,7 +272,7 @@ fn repeated_keys_note(format: Option<FileFormat>) -> String {
     format!("to keep every row, choose a unique {choice}")
 }
 
-fn check_limits(Pair { key, value, .. }: &Pair) -> Result<(), LimitError> {
+fn check_limits(Pair { key, value, .. }: &ParsedPair) -> Result<(), LimitError> {
     // `Key::new` would also hash and copy the key.
     if !(1..=Key::MAX_LEN).contains(&key.len()) {
         return Err(LimitError::Key { len: key.len(), max: Key::MAX_LEN });
