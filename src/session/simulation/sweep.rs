@@ -1,7 +1,7 @@
 //! `sweep` at the prompt: replays the journal with other values of one setting. The replays run in
 //! memory, on copies of the files with which the session began, so the session stays as it is.
 
-use kvsim_core::types::Diagnostic;
+use kvsim_core::types::{Diagnostic, ErrorCode};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::Simulation;
@@ -11,7 +11,7 @@ use super::replay::ReplayError;
 use crate::command::grammar::SimulatorCommand;
 use crate::command::settings::{self, Change, Conflict, Override};
 use crate::command::sweep::{Sweep, SweepReport, invalid, invalid_value, is_failed_request};
-use crate::command::{Command, CommandError, CommandResult, Response, UsageError};
+use crate::command::{Command, CommandError, CommandResult, Effect, Response, UsageError};
 use crate::session::progress::Progress;
 use crate::session::sweep::{self, MeasureFn};
 
@@ -99,7 +99,7 @@ impl Simulation {
 
 /// Plays a copy of an entry, and then makes the `late_change` if that has become possible.
 ///
-/// Fails if the command has a new error, unless that is a failed request.
+/// Fails if the command has a new error, unless that is a failed request or `dump`.
 fn play(
     player: &mut Player,
     original: &Entry,
@@ -111,9 +111,13 @@ fn play(
 
     let code = entry.outcome.result.code;
     let is_new_error = code.is_some() && code != original.outcome.result.code;
+    // A `dump` that finds too few replicas reports that as a problem of its file.
+    let is_read = matches!(entry.action, Action::Execute(_, Effect::Reads));
+    let is_failed_dump = is_read && code == Some(ErrorCode::File);
     if let Some(difference) = player.differences.pop()
         && is_new_error
         && !is_failed_request(code)
+        && !is_failed_dump
     {
         let hint = "sweep other values, or use `--seeds 1` if the seed is the cause";
         return Err(Diagnostic::new(code, difference).hint(hint).into());

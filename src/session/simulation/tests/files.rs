@@ -58,6 +58,14 @@ fn dump_that_never_opened_its_file_does_not_open_it_in_a_replay() {
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
+#[test]
+fn sweep_goes_on_after_a_dump_has_failed() {
+    let mut world = World::new();
+    world.run_all(&["fill 40", "kill node3"]);
+    world.run("dump -").unwrap();
+    world.run("sweep replicas 1 3 --seeds 1").unwrap();
+}
+
 /// Creates a file while a `dump` runs.
 struct Intruder<'a>(&'a Path);
 
