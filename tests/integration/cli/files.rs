@@ -255,6 +255,24 @@ fn killed_dump_leaves_no_file() {
     assert!(!home.path("work/all").exists());
 }
 
+/// The lines of `dump -` outgrow the memory, and there is no place for a temporary file.
+#[cfg(unix)]
+#[test]
+fn dump_that_fails_halfway_fails_there_in_a_replay() {
+    let folder = tempfile::tempdir().unwrap();
+    let rows: String = (0..4).map(|key| format!("{key}\t{}\n", "x".repeat(600_000))).collect();
+    let output = kvsim(folder.path())
+        .args(["-c", "load -; dump -; put a 1; back; config vnodes 4"])
+        .env("TMPDIR", "missing")
+        .write_stdin(rows)
+        .output()
+        .unwrap();
+    let errors = text(&output.stderr);
+    assert!(errors.contains("its lines cannot be kept"), "{errors}");
+    assert_eq!(errors.matches("KV-E").count(), 1, "{errors}");
+    assert!(text(&output.stdout).contains("with the same errors"), "{output:?}");
+}
+
 /// The replica that is up has missed every key, so no read fails.
 #[test]
 fn dump_refuses_without_a_read_quorum() {

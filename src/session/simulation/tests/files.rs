@@ -14,19 +14,19 @@ fn differences(world: &mut World, line: &str) -> String {
 #[test]
 fn config_compares_the_outcome_of_a_dump() {
     let folder = tempfile::tempdir().unwrap();
-    let dump = |name| format!("dump '{}'", folder.path().join(name).display());
+    let path = folder.path().join("a.tsv");
     let mut world = World::new();
     world.run_all(&["fill 40", "kill node3"]);
-    world.run(&dump("a.tsv")).unwrap();
+    world.run(&format!("dump '{}'", path.display())).unwrap();
     assert_eq!(differences(&mut world, "config vnodes 4"), "");
 
     let notes = differences(&mut world, "config replicas 1");
     assert!(notes.contains("now fails") && notes.contains("too few replicas"), "{notes}");
 
-    world.error(&dump("b.tsv"));
+    fs::remove_file(&path).unwrap();
     let notes = differences(&mut world, "config replicas 3");
     assert!(notes.contains("now succeeds, but a replay writes no file"), "{notes}");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    assert!(!path.exists());
 }
 
 #[test]
@@ -49,12 +49,11 @@ fn config_compares_the_values_of_a_dump() {
 #[test]
 fn dump_that_never_opened_its_file_does_not_open_it_in_a_replay() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new();
-    world.run_all(&["partition node1,node2", "advance 10s"]);
-    world.error(&format!("dump '{}' --via @leader", folder.path().join("a.tsv").display()));
-    assert!(world.simulation.journal.done()[2].file.is_none());
+    let mut world = World::with_nodes(1, None);
+    world.error(&format!("dump '{}' --via @replica:a", folder.path().join("a.tsv").display()));
+    assert!(world.simulation.journal.done()[0].file.is_none());
 
-    assert!(differences(&mut world, "config nodes 7").contains("now succeeds"));
+    assert!(differences(&mut world, "config nodes 3").contains("now succeeds"));
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
