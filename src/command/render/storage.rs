@@ -315,7 +315,6 @@ pub(super) fn traced(
             CacheResult::Hit => "hit",
             CacheResult::Miss => "miss, so the value was read from the log and cached",
             CacheResult::Disabled => "miss, and nothing is cached because its size is 0",
-            CacheResult::Uncacheable => "miss, because an update always reads from the log",
             CacheResult::NoValue => "miss, and there is no value to cache",
         };
         let evicted = match evicted {

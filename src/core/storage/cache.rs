@@ -9,12 +9,11 @@
 //! a delete removes it, so a replica caches only the values that are read from it.
 //!
 //! The cache ignores versions and TTLs; the store keeps it consistent under the key's shard lock.
-//! Values written by updates are not cached, because reads also need their [lineage](super::store),
-//! which only the WAL has.
+//! The value of an update is cached with its [lineage](super::store), which reads need too.
 
 use lru::LruCache;
 
-use crate::types::{ByToken, Key, Value};
+use crate::types::{ByToken, Entry, Key, Lineage, Value};
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +22,7 @@ mod tests;
 #[derive(Debug)]
 pub struct Cache {
     /// Unbounded, because `LruCache`'s own limit can neither count bytes nor be 0.
-    values: LruCache<Key, Value, ByToken<0>>,
+    values: LruCache<Key, CachedValue, ByToken<0>>,
     limit: CacheLimit,
     /// The sum of the values' [weights](CacheLimit::weight).
     weight: usize,
@@ -40,7 +39,7 @@ impl Cache {
     }
 
     /// Returns the value of `key`, and makes it the most recently used. Counts a hit or a miss.
-    pub fn get(&mut self, key: &Key) -> Option<&Value> {
+    pub fn get(&mut self, key: &Key) -> Option<&CachedValue> {
         let value = self.values.get(key);
         match value {
             Some(_) => self.hits += 1,
@@ -50,17 +49,17 @@ impl Cache {
     }
 
     /// Returns the value of `key`, without changing the order or the counters.
-    pub fn peek(&self, key: &Key) -> Option<&Value> {
+    pub fn peek(&self, key: &Key) -> Option<&CachedValue> {
         self.values.peek(key)
     }
 
     /// Adds a value as the most recently used, and evicts others until it fits. A value that is
     /// larger than the whole cache is not added.
-    pub fn put(&mut self, key: &Key, value: &Value) {
+    pub fn put(&mut self, key: &Key, value: CachedValue) {
         self.remove(key);
-        let weight = self.limit.weight(value);
+        let weight = self.limit.weight(&value);
         if weight <= self.limit.capacity() {
-            self.values.put(key.clone(), value.clone());
+            self.values.put(key.clone(), value);
             self.weight += weight;
             self.evict();
         }
@@ -68,13 +67,13 @@ impl Cache {
 
     /// Replaces the value of `key` if it is cached, and keeps its position. A larger value may
     /// cause evictions.
-    pub(crate) fn replace(&mut self, key: &Key, value: &Value) {
-        let weight = self.limit.weight(value);
+    pub(crate) fn replace(&mut self, key: &Key, value: CachedValue) {
+        let weight = self.limit.weight(&value);
         if weight > self.limit.capacity() {
             self.remove(key);
         } else if let Some(cached) = self.values.peek_mut(key) {
             self.weight = self.weight - self.limit.weight(cached) + weight;
-            *cached = value.clone();
+            *cached = value;
             self.evict();
         }
     }
@@ -101,7 +100,7 @@ impl Cache {
     }
 
     /// Returns the keys and values, the most recently used first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&Key, &CachedValue)> {
         self.values.iter()
     }
 
@@ -122,6 +121,20 @@ impl Cache {
     }
 }
 
+/// The parts of an entry that the table lacks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CachedValue {
+    pub value: Value,
+    pub lineage: Option<Lineage>,
+}
+
+impl CachedValue {
+    /// Returns `None` for a tombstone.
+    pub(crate) fn from_entry(entry: &Entry) -> Option<CachedValue> {
+        Some(CachedValue { value: entry.value.clone()?, lineage: entry.lineage.clone() })
+    }
+}
+
 /// The size of a cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CacheLimit {
@@ -139,10 +152,12 @@ impl CacheLimit {
     }
 
     /// Returns the part of the capacity that `value` takes.
-    pub(crate) fn weight(self, value: &[u8]) -> usize {
+    pub(crate) fn weight(self, CachedValue { value, lineage }: &CachedValue) -> usize {
         match self {
             CacheLimit::Entries(_) => 1,
-            CacheLimit::Bytes(_) => ENTRY_BYTES + value.len(),
+            CacheLimit::Bytes(_) => {
+                ENTRY_BYTES + value.len() + lineage.as_ref().map_or(0, Lineage::bytes)
+            }
         }
     }
 }

@@ -37,7 +37,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::cache::{Cache, CacheLimit};
+use super::cache::{Cache, CacheLimit, CachedValue};
 use super::disk::Disk;
 use super::record::{HEADER_BYTES, LostData, Record, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
@@ -222,8 +222,7 @@ impl Store {
     /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the
     /// WAL.
     ///
-    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss, and so is an
-    /// entry with a lineage.
+    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss.
     pub fn get(
         &self,
         epoch: Epoch,
@@ -343,7 +342,7 @@ impl Store {
 
     /// Returns the cached value of `key`, without marking it as used or counting a read.
     pub fn cached(&self, key: &Key) -> Option<Value> {
-        self.cache().peek(key).cloned()
+        self.cache().peek(key).map(|cached| cached.value.clone())
     }
 
     /// Writes and fsyncs all staged records, under every policy.
@@ -498,46 +497,37 @@ impl Store {
         key: &Key,
         slot: Option<Slot>,
     ) -> Result<Option<Entry>, StorageError> {
-        let slot = match slot {
-            Some(slot) if slot.is_plain_value() => slot,
-            _ => return self.read_uncacheable(key, slot),
+        // Hits and misses must add up to the reads (STAT-1), so a missing key counts too.
+        let Some(slot) = slot else {
+            self.cache().count_miss();
+            return Ok(None);
         };
-        if let Some(value) = self.cache().get(key) {
-            return Ok(Some(slot.entry(Some(value.clone()))));
+        if let Some(cached) = self.cache().get(key) {
+            return Ok(Some(cached_entry(slot, cached.clone())));
         }
 
         // The cache is unlocked during the I/O, so that reads of other keys continue.
-        let value = self.read_value(key, slot.at)?;
-        self.cache().put(key, &value);
-        Ok(Some(slot.entry(Some(value))))
-    }
-
-    /// Serves a read that the cache cannot: of a missing key, a tombstone or an entry with a
-    /// lineage. The caller holds the shard's lock.
-    fn read_uncacheable(
-        &self,
-        key: &Key,
-        slot: Option<Slot>,
-    ) -> Result<Option<Entry>, StorageError> {
-        // Hits and misses must add up to the reads (STAT-1).
-        self.cache().count_miss();
-        let Some(slot) = slot else { return Ok(None) };
-        Ok(Some(self.read_entry(key, slot)?))
+        let entry = self.read_entry(key, slot)?;
+        if let Some(value) = CachedValue::from_entry(&entry) {
+            self.cache().put(key, value);
+        }
+        Ok(Some(entry))
     }
 
     /// Returns the entry in `slot`, without updating the cache. The caller holds the shard's lock.
     fn cached_or_logged(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
-        match self.cached(key) {
-            Some(value) => Ok(slot.entry(Some(value))),
+        let cached = self.cache().peek(key).cloned();
+        match cached {
+            Some(cached) => Ok(cached_entry(slot, cached)),
             None => self.read_entry(key, slot),
         }
     }
 
     /// Replaces or removes the cached value of `key`, which `entry` has overwritten.
     fn update_cache(&self, key: &Key, entry: &Entry) {
-        match &entry.value {
-            Some(value) if entry.lineage.is_none() => self.cache().replace(key, value),
-            _ => self.cache().remove(key),
+        match CachedValue::from_entry(entry) {
+            Some(value) => self.cache().replace(key, value),
+            None => self.cache().remove(key),
         }
     }
 
@@ -573,6 +563,12 @@ impl Store {
     fn staged(&self, at: Location) -> Option<WalPosition> {
         if self.wal.is_staged(at) { Some(at.into()) } else { None }
     }
+}
+
+/// Returns the entry in `slot`, whose value is `cached`.
+#[inline]
+fn cached_entry(slot: Slot, CachedValue { value, lineage }: CachedValue) -> Entry {
+    Entry { value: Some(value), version: slot.version, expires: slot.expires, lineage }
 }
 
 /// The settings of a store.
@@ -690,7 +686,8 @@ pub struct KeyListing {
 impl KeyListing {
     fn new(key: Key, slot: Slot, now: Time) -> KeyListing {
         let Slot { version, has_intent, .. } = slot;
-        KeyListing { key, version, visible: !slot.is_dead(now), has_intent }
+        let visible = !slot.is_dead(now);
+        KeyListing { key, version, visible, has_intent }
     }
 }
 

@@ -38,7 +38,7 @@ pub struct Slot {
     pub version: Version,
     pub expires: Option<Time>,
     pub tombstone: bool,
-    /// True if its record has a [lineage](crate::types::Lineage), which only the WAL keeps.
+    /// True if its record has a [lineage](crate::types::Lineage), which the table does not keep.
     pub has_lineage: bool,
     /// True if that lineage has an *intent*: a write that takes effect if its transaction commits.
     /// The other fields describe the value before that write.

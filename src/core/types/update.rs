@@ -190,6 +190,12 @@ impl Lineage {
         ids
     }
 
+    /// Returns the size of the ids and of the intent's value, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let pending = self.intent().and_then(|intent| intent.value.as_deref());
+        size_of_val(self.ids()) + pending.unwrap_or_default().len()
+    }
+
     /// Returns `true` if the history goes back at least to `id`.
     pub(crate) fn reaches(&self, id: Version) -> bool {
         self.ids().last().is_some_and(|oldest| *oldest <= id)

@@ -152,14 +152,8 @@ fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheRes
     }
 
     // The read has missed, and yet cached nothing. The stored entry tells why.
-    let Some(entry) = store.peek(key).ok()? else { return Some(CacheResult::NoValue) };
-    if entry.value.is_none() {
-        Some(CacheResult::NoValue)
-    } else if entry.lineage.is_some() {
-        Some(CacheResult::Uncacheable)
-    } else {
-        Some(CacheResult::Disabled)
-    }
+    let has_value = store.peek(key).ok()?.is_some_and(|entry| entry.value.is_some());
+    Some(if has_value { CacheResult::Disabled } else { CacheResult::NoValue })
 }
 
 /// The most lookups and appends that are traced: enough for several attempts on seven replicas.

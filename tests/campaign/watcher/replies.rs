@@ -8,8 +8,7 @@
 //! - `Stored`: the replica has lost no synced records (KV-3).
 //! - `Value` or `Version` that waits for no commit: it has the version in the table, and that is in
 //!   the log (KV-3).
-//! - `Value` for a client's get that waits for no commit: a value without a lineage is in the cache
-//!   now (CACHE-1).
+//! - `Value` for a client's get that waits for no commit: the value is in the cache now (CACHE-1).
 //! - `Fenced`: the epoch is on disk (KV-2).
 //! - `Stored` that waits for no commit: it names the newer version in the table, if there is one
 //!   (KV-10).
@@ -181,10 +180,7 @@ impl Serving {
     fn check_cached(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
         let key = self.read.as_ref()?;
         let Reply::Value { entry: Some(entry), .. } = reply else { return None };
-        if !self.fills_cache
-            || entry.lineage.is_some()
-            || world.hosts.store(self.node)?.cached(key) == entry.value
-        {
+        if !self.fills_cache || world.hosts.store(self.node)?.cached(key) == entry.value {
             return None;
         }
         let subject = format!("answers a read of {}", shown(key));

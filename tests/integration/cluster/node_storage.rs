@@ -229,6 +229,16 @@ fn only_client_reads_change_the_cache() {
 }
 
 #[test]
+fn cache_holds_the_values_of_updates() {
+    for write in ["incr n", "put n 1 --if-absent", "begin; put n 1; put m 1; commit; advance 1s"] {
+        let mut cluster = open(1, small(1));
+        run(&mut cluster, &format!("{write}; get n; get n; incr n; get n"));
+        let counters = cluster.inspect().nodes().remove(0).store;
+        assert_eq!((counters.cache_hits, counters.cache_misses), (2, 1), "{write}");
+    }
+}
+
+#[test]
 fn cache_marks_expired_values() {
     let mut cluster = open(1, small(1));
     run(&mut cluster, "put token secret --ttl 1s; get token");
@@ -258,7 +268,7 @@ fn resize_evicts_only_the_excess() {
 #[test]
 fn explain_tells_why_a_value_is_not_cached() {
     for (cache_entries, write, result) in
-        [(0, "put a 1", CacheResult::Disabled), (3, "incr a", CacheResult::Uncacheable)]
+        [(0, "put a 1", CacheResult::Disabled), (3, "del a", CacheResult::NoValue)]
     {
         let mut cluster = open(1, ClusterConfig { cache_entries, ..small(1) });
         let Response::Explained { explanation, .. } =

@@ -6,8 +6,8 @@ use super::*;
 enum Action {
     Get,
     Peek,
-    Put(Value),
-    Replace(Value),
+    Put(CachedValue),
+    Replace(CachedValue),
     Remove,
     Resize(CacheLimit),
 }
@@ -21,7 +21,9 @@ fn limit() -> impl Strategy<Value = CacheLimit> {
 
 fn action() -> impl Strategy<Value = Action> {
     // All sizes are multiples of 48 bytes, so that values often fit exactly.
-    let value = || (any::<u8>(), 0..5_usize).prop_map(|(byte, n)| Value::from(vec![byte; 48 * n]));
+    let plain =
+        |(byte, n): (u8, usize)| CachedValue { value: vec![byte; 48 * n].into(), lineage: None };
+    let value = || (any::<u8>(), 0..5_usize).prop_map(plain);
     prop_oneof![
         4 => Just(Action::Get),
         2 => Just(Action::Peek),
@@ -32,10 +34,10 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-fn weight(limit: CacheLimit, values: &[(Key, Value)]) -> usize {
+fn weight(limit: CacheLimit, values: &[(Key, CachedValue)]) -> usize {
     match limit {
         CacheLimit::Entries(_) => values.len(),
-        CacheLimit::Bytes(_) => values.iter().map(|(_, value)| 96 + value.len()).sum(),
+        CacheLimit::Bytes(_) => values.iter().map(|(_, cached)| 96 + cached.value.len()).sum(),
     }
 }
 
@@ -53,12 +55,12 @@ proptest! {
         steps in prop::collection::vec((0..8_u8, action()), 100),
     ) {
         let mut cache = Cache::new(limit);
-        let mut naive: Vec<(Key, Value)> = Vec::new();
+        let mut naive: Vec<(Key, CachedValue)> = Vec::new();
         let (mut hits, mut misses, mut evictions) = (0, 0, 0);
         for (number, action) in steps {
             let key = Key::new([number]).unwrap();
             let position = naive.iter().position(|(cached, _)| *cached == key);
-            let fits = |value: &Value| limit.weight(value) <= limit.capacity();
+            let fits = |value: &CachedValue| limit.weight(value) <= limit.capacity();
             match action {
                 Action::Get => {
                     prop_assert_eq!(cache.get(&key), position.map(|at| &naive[at].1));
@@ -71,14 +73,14 @@ proptest! {
                 }
                 Action::Peek => prop_assert_eq!(cache.peek(&key), position.map(|at| &naive[at].1)),
                 Action::Put(value) => {
-                    cache.put(&key, &value);
+                    cache.put(&key, value.clone());
                     naive.retain(|(cached, _)| *cached != key);
                     if fits(&value) {
                         naive.insert(0, (key, value));
                     }
                 }
                 Action::Replace(value) => {
-                    cache.replace(&key, &value);
+                    cache.replace(&key, value.clone());
                     if let Some(at) = position {
                         naive[at].1 = value;
                     }

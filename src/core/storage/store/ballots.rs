@@ -6,8 +6,6 @@
 //! A ballot is stored as the version of a tombstone under a [hidden key](Key::ballot), so it is
 //! logged, copied, repaired and purged like any entry. It is purged only once the
 //! [floor](super#floors-and-promises) has reached it, and the floor then rejects lower versions.
-//!
-//! An entry with a lineage is not cached, because the cache holds only values.
 
 use super::*;
 
@@ -25,8 +23,7 @@ impl Store {
     ) -> StoreResult<Lookup<Option<Entry>>> {
         // Store the ballot first, so that any put that this read misses will see it.
         self.put(epoch, &key.ballot(), &Entry::new(None, ballot, None))?;
-        let floor = self.version(epoch, key)?.floor;
-        Ok(Lookup { found: self.newest(key)?, staged: None, floor })
+        self.get(epoch, key, CacheMode::Peek)
     }
 
     /// Returns the highest ballot that was prepared or accepted for `key`, or [`Version::ZERO`].

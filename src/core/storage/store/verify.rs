@@ -468,7 +468,7 @@ impl StoreCheck<'_> {
             weight += limit.weight(cached);
             let logged = match self.logged(key) {
                 Some(logged) if !logged.tombstone => {
-                    entry_in(key, *logged, |at| self.store.wal.peek(at))?.value
+                    CachedValue::from_entry(&entry_in(key, *logged, |at| self.store.wal.peek(at))?)
                 }
                 _ => None,
             };

@@ -133,9 +133,6 @@ named_enum! {
         Miss = "miss",
         /// The value was read from the WAL, because the cache is disabled.
         Disabled = "disabled",
-        /// The value was read from the WAL, because an update (an atomic read-modify-write) wrote
-        /// it. Reads need the metadata of such a value, which the cache does not hold.
-        Uncacheable = "uncacheable",
         /// The replica has no value.
         NoValue = "no value",
     }

@@ -52,7 +52,7 @@ pub(super) fn fills_cache(world: &World, read: &ReadReport) -> bool {
     let sender = read.acks.first().and_then(|name| world.hosts.find(name).ok());
     let Some(store) = sender.and_then(|id| world.hosts.store(id)) else { return false };
     let cache = store.cache_stats();
-    // Some values are never cached, such as those of `incr`.
+    // The key may have been deleted or evicted since.
     cache.weight < cache.limit.capacity()
         && Key::new(&read.key).is_ok_and(|key| store.cached(&key).is_some())
 }

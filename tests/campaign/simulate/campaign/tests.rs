@@ -323,14 +323,14 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "ad4a9a8936810f5a",
-    "629de335100b639f",
-    "25b14251b62c7abb",
+    "55a68a6b62086c28",
+    "6ff7d4d38a067f09",
     "e5d8753a47937b14",
-    "4f041a3810de8836",
-    "88bd76b69647534b",
+    "80de4ef78753e86b",
+    "931b03691fed2ad6",
     "f9f89d9283cdb0d0",
-    "8c24d6cef9d42462",
-    "622ed7c9c7e80b2d",
+    "7fc0b47a5de372e9",
+    "8eb48f84b48ae172",
     "332b299827cda90f",
 ];
 

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::types::Lineage;
 
 #[test]
 fn staged_put_is_visible_before_commit() {
@@ -466,6 +467,24 @@ fn clear_counts_as_newest_version() {
     assert_eq!(restored.newest, Some(version(99)), "a stamp below it would be refused");
 }
 
+fn other_value() -> CachedValue {
+    CachedValue { value: value(2, 2), lineage: None }
+}
+
+#[test]
+fn cache_holds_the_entry_of_an_update() {
+    let (store, _) = open(&MemoryDisk::new(), 4_096);
+    let update = |time| Entry { lineage: Some(Lineage::new(version(time))), ..entry(time) };
+    commit(&store, put(&store, 0, &update(10)));
+    assert_eq!(get(&store, 0), Some(update(10)));
+    for next in [update(20), entry(30), update(40)] {
+        put(&store, 0, &next);
+        assert_eq!(get(&store, 0), Some(next));
+    }
+    let counters = store.stats().counters;
+    assert_eq!((counters.cache_hits, counters.cache_misses), (3, 1));
+}
+
 #[test]
 fn cache_counts_reads_and_follows_writes() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
@@ -577,8 +596,10 @@ fn verify_reports_each_inconsistency() {
         ("the floor at token", |store| {
             store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))
         }),
-        ("in the cache: found another value", |store| store.cache().replace(&key(1), &value(2, 2))),
-        ("in the cache: found another value", |store| store.cache().put(&key(99), &value(2, 2))),
+        ("in the cache: found another value", |store| {
+            store.cache().replace(&key(1), other_value())
+        }),
+        ("in the cache: found another value", |store| store.cache().put(&key(99), other_value())),
         ("misses, expected", |store| store.cache().count_miss()),
         ("updated keys", |store| store.table.lock(key(1).token()).updated += 1),
         ("intents and records", |store| store.table.lock(key(1).token()).unfinished += 1),
