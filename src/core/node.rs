@@ -52,6 +52,7 @@
 //! `tests/shuttle/` a replica under threads.
 
 mod admin;
+pub mod agreed_reads;
 mod alone;
 mod commit;
 mod control_plane;

@@ -33,6 +33,7 @@
 //! random faults while a watcher checks every event through `view.rs`.
 
 mod admin;
+mod agreed_reads;
 mod availability;
 mod backend;
 mod builder;

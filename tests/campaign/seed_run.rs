@@ -2,6 +2,7 @@
 //! to recover.
 
 mod damage;
+mod dumps;
 mod healing;
 mod intact_versions;
 mod mechanisms;
@@ -20,6 +21,7 @@ use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::api::{Error, TracedMessage};
 use kvsim_sim::cluster::{AdminJob, Backing, Cluster};
 
+use self::dumps::STEPS_PER_DUMP;
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use crate::watcher::Watch;
@@ -193,6 +195,9 @@ impl<'a> SeedRun<'a> {
                 PlanStep::Request(request) => self.clients.start(&mut self.cluster, request),
                 PlanStep::Advance(time) => {
                     self.cluster.advance(*time);
+                    if self.outcome.step_times.len().is_multiple_of(STEPS_PER_DUMP) {
+                        self.dump();
+                    }
                     self.collect()?;
                 }
                 PlanStep::Nemesis(op) => self.inject(op),

@@ -58,6 +58,12 @@ pub struct Staged {
 }
 
 impl Staged {
+    /// Returns the reply, unless it has to wait for a commit.
+    #[inline]
+    pub(crate) fn if_committed(self) -> Option<Reply> {
+        if self.durability == Durability::None { Some(self.reply) } else { None }
+    }
+
     /// Returns a reply that depends on the WAL up to `position`, if given.
     fn after(position: Option<WalPosition>, reply: Reply) -> Staged {
         let durability = match position {

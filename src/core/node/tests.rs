@@ -1,5 +1,6 @@
 //! Tests nodes on a network that drops, delays and duplicates messages.
 
+mod agreed_reads;
 mod clocks;
 mod guards;
 mod recovery;

@@ -44,7 +44,7 @@ pub struct WalClaim {
 }
 
 /// The highest mark that each node has claimed, with the run that claimed it.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Witness(BTreeMap<NodeId, (RunId, WalMark)>);
 
 impl Witness {

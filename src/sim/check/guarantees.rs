@@ -6,6 +6,7 @@
 //! find at least its bound. A write must get a version above its bound if the bound is from the
 //! future. Some faults excuse both, and the [`AckHistory`] knows which data they have destroyed.
 
+use kvsim_core::node::agreed_reads::AgreedRead;
 use kvsim_core::node::{ClientAnswer, ClientOp, ClientRequest};
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hlc::is_from_future;
@@ -13,6 +14,7 @@ use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::types::{Duration, Invariant, Key, Level, NodeId, Time, Version, Violation};
 
 use super::ack_history::AckHistory;
+use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{asked, shown};
 use super::{Checkers, HasHeld};
 use crate::world::World;
@@ -58,6 +60,29 @@ impl Checkers {
         };
         let violation = values.on_found(id.0, key, node, found, is_excused);
         self.report(world, violation);
+    }
+
+    /// KV-3 and KV-4: checks an agreed read like a get that begins and ends at once.
+    pub(crate) fn on_agreed_read(
+        &mut self,
+        world: &World,
+        key: &Key,
+        level: Level,
+        AgreedRead { entry, node, .. }: &AgreedRead,
+        has_held: HasHeld,
+    ) {
+        // No client's operation has this id.
+        let id = OperationId::BACKGROUND;
+        self.values.on_request(id.0, key, level);
+        self.on_found(world, id, *node, key, entry.as_ref().map(|entry| entry.version), has_held);
+
+        if let Some(entry) = entry
+            && !self.acks.is_written(key, entry, world.latest_clock())
+        {
+            let subject = format!("dumps version {} of {}", entry.version, shown(key));
+            let violation = Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY);
+            self.report(world, [violation.by(&[*node])]);
+        }
     }
 
     /// KV-10: checks that no version from the future hides an acknowledged write that began at the

@@ -137,6 +137,7 @@ bugs! {
     L108 "REP-3" "a read repairs no replica once a quorum has the newest version"
     L109 "KV-1" "a leaver stops with the last copies of a range whose new owners are given up"
     L110 "KV-1" "a change ends without a leaver or a joiner that is down with last copies"
+    L111 "KV-3" "an agreed read does not compare the versions"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -137,6 +137,7 @@ fn search(bug: Bug) -> Search {
         Bug::L107 => scene(scenarios::restore_after_damage),
         Bug::L109 => runs(Profile::Membership, 100, 1_000),
         Bug::L110 => scene(scenarios::forced_removal_while_leaver_is_down),
+        Bug::L111 => runs(Profile::Network, 300, 400),
         Bug::L108 => runs(Profile::Network, 100, 4_000),
         Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
     }

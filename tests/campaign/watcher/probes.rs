@@ -162,6 +162,10 @@ named_enum! {
         RequestShed = "request shed",
         /// A transaction on several keys has committed, and its history is judged.
         JudgedCommit = "judged commit of several keys",
+        /// A dump took a key from a quorum that agreed, and that was checked.
+        AgreedRead = "key dumped by agreement",
+        /// A dump had to leave a key to a get.
+        DisputedRead = "key of a dump left to a get",
         /// The steady load at the end of a seed kept the nodes busy.
         LoadNearCapacity = "steady load near capacity",
     }

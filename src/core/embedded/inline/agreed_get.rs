@@ -1,12 +1,11 @@
-//! The only fast path: a get whose replicas agree needs no state machine, and writes nothing.
+//! The only fast path: an [agreed read](crate::node::agreed_reads) of one key.
 //!
 //! It asks the replicas that an [`Operation`](crate::protocol::operation::Operation) would ask
-//! first. That would count equal replies as a quorum and need no write-back, so the result is the
-//! same. In every other case the caller runs the operation from its start.
+//! first. If they do not agree, the caller runs the operation from its start.
 
 use super::InlineDriver;
-use crate::node::{Durability, Staged};
-use crate::protocol::message::{Reply, Request};
+use crate::node::agreed_reads::agreed_entry;
+use crate::protocol::message::Request;
 use crate::types::{CacheMode, Entry, Key, Level, NodeId, Time};
 
 /// The replicas have not answered a get at once and alike.
@@ -38,22 +37,10 @@ impl InlineDriver {
         let epoch = topology.epoch();
 
         let get = Request::Get { epoch, key: key.clone(), cache };
-        let counted = NoAgreement { cache: CacheMode::Peek };
-        let entry = match ask(first, &get).ok_or(uncounted)? {
-            Staged { reply: Reply::Value { entry, .. }, durability: Durability::None } => entry,
-            _ => return Err(counted),
-        };
-
-        let request = Request::Version { epoch, key: key.clone() };
-        let agrees = |node| match ask(node, &request) {
-            Some(Staged {
-                reply: Reply::Version { version, .. },
-                durability: Durability::None,
-            }) => version == entry.as_ref().map(|entry| entry.version),
-            _ => false,
-        };
-        let has_intent = entry.as_ref().is_some_and(|entry| entry.intent().is_some());
-        if !has_intent && others.iter().all(agrees) { Ok(entry) } else { Err(counted) }
+        let first = ask(first, &get).ok_or(uncounted)?.if_committed();
+        let version = Request::Version { epoch, key: key.clone() };
+        let others = others.iter().map(|node| ask(node, &version)?.if_committed());
+        agreed_entry(first, others).ok_or(NoAgreement { cache: CacheMode::Peek })
     }
 }
 

@@ -25,7 +25,11 @@ fn rewritten(id: u64, time: u64) -> Entry {
 
 impl Net {
     /// Has one replica serve a request that `make` builds for its epoch.
-    fn ask(&mut self, id: u32, make: impl FnOnce(Epoch) -> Request) -> Result<Reply, Refusal> {
+    pub(super) fn ask(
+        &mut self,
+        id: u32,
+        make: impl FnOnce(Epoch) -> Request,
+    ) -> Result<Reply, Refusal> {
         let replica = self.node(id).replica();
         let Staged { reply, durability } =
             replica.stage(BEGINNING, &make(replica.topology_epoch()))?;

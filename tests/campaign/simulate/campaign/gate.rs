@@ -107,6 +107,8 @@ impl CoverageGate {
             (("faults", totals.faults()), faults),
             // Only these can show a transaction that is not atomic, or not isolated.
             (hits(Probe::JudgedCommit), seeds * COMMITS_PER_SEED),
+            // Only these check the reads of `dump`.
+            (hits(Probe::AgreedRead), seeds),
             // Only these make a leader choose between aborting, waiting and leaving a node out.
             (hits(Probe::SilentAtCopying), seeds / SEEDS_PER_SILENCE),
             (hits(Probe::SilentAtRetiring), seeds / SEEDS_PER_SILENCE),
