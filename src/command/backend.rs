@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use kvsim_core::types::{Key, Value};
+use kvsim_core::node::agreed_reads::AgreedRead;
+use kvsim_core::types::{Key, Level, Value};
 use kvsim_sim::Cluster;
-use kvsim_sim::api::{Backend, KeyAction, KeyRequest, RequestOptions};
+use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 
 /// A [`Backend`] that commands run on.
 pub trait CommandBackend: Backend {
@@ -18,6 +19,24 @@ pub trait CommandBackend: Backend {
 
     /// Returns the names of the nodes, without contacting them.
     fn node_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Reads the first of `keys` as [`read_agreed`](kvsim_core::node::agreed_reads::read_agreed)
+    /// does. Returns `None` if the store has no such reads.
+    #[doc(hidden)]
+    fn read_agreed(
+        &mut self,
+        _keys: &[Key],
+        _level: Option<Level>,
+    ) -> Option<Vec<Option<AgreedRead>>> {
+        None
+    }
+
+    /// Sends the first of the `requests` of `mget` or `mput` together, and returns their replies.
+    /// The default sends none, so they go one after the other.
+    #[doc(hidden)]
+    fn call_together(&mut self, _requests: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
         Vec::new()
     }
 
@@ -46,6 +65,14 @@ impl CommandBackend for Cluster {
 
     fn node_names(&self) -> Vec<String> {
         self.members()
+    }
+
+    fn read_agreed(
+        &mut self,
+        keys: &[Key],
+        level: Option<Level>,
+    ) -> Option<Vec<Option<AgreedRead>>> {
+        Some(Cluster::read_agreed(self, keys, level))
     }
 
     /// Looks into the nodes, because gets would take virtual time.

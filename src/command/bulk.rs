@@ -33,14 +33,14 @@ pub(super) use self::load::Load;
 pub(crate) use self::load::ParsedFile;
 use self::output::not_written;
 pub(crate) use self::output::{Output, WriteFailure};
-use self::reads::read_keys;
+use self::reads::KeyReader;
 pub(crate) use self::spooled_rows::SpooledRows;
 pub(super) use self::trace::{read_trace, trace_of};
 use super::error::CommandError;
 use super::grammar::FileFormat;
 use super::numbers::counted;
 use super::response::{DumpSize, Milestone, ProgressFn, Response};
-use super::{decoding, escape, formula, paths};
+use super::{CommandBackend, decoding, escape, formula, paths};
 
 /// Keys between progress reports. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
@@ -70,7 +70,7 @@ fn format_record(
 
 /// Writes every key of the user to the `output`.
 pub(super) fn dump(
-    backend: &mut dyn Backend,
+    backend: &mut dyn CommandBackend,
     output: &mut Output,
     format: Option<FileFormat>,
     options: &RequestOptions,
@@ -106,7 +106,7 @@ pub(super) fn dump(
 
 /// Writes the header of the format, and then the line of each key that has a value.
 fn write_lines(
-    backend: &mut dyn Backend,
+    backend: &mut dyn CommandBackend,
     keys: Vec<Vec<u8>>,
     output: &mut Output,
     format: Option<FileFormat>,
@@ -121,7 +121,12 @@ fn write_lines(
     output.write(header)?;
 
     let mut size = DumpSize { bytes: header.len() as u64, ..DumpSize::default() };
-    read_keys(backend, &keys, options, progress, |read| {
+    KeyReader::new(options).read(backend, &keys, |read| {
+        let done = size.keys + size.missing + 1;
+        if done.is_multiple_of(KEYS_PER_REPORT) {
+            progress(Milestone::Dumped(done, keys.len() as u64));
+        }
+
         let Some(value) = &read.value else {
             size.missing += 1;
             return Ok(());

@@ -8,9 +8,7 @@
 
 use std::slice;
 
-use kvsim_core::types::{
-    DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value,
-};
+use kvsim_core::types::{DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, Time};
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
@@ -232,27 +230,16 @@ fn access_keys(backend: &mut dyn CommandBackend, command: DataCommand) -> Result
             write_response(&action, report, reported_ttl(backend, &options))
         }
         DataCommand::GetMany { keys, options } => {
-            Response::GetMany(each_key(backend, keys, |backend, key| get(backend, key, &options))?)
+            let gets = keys.into_iter().map(|key| (key, KeyAction::Get));
+            Response::GetMany(each_key(backend, gets, &options, |_, report| report.into_read())?)
         }
         DataCommand::DeleteMany { keys, options } => {
-            Response::DeleteMany(each_key(backend, keys, |backend, key| {
-                let request = KeyRequest::new(key, KeyAction::Delete, &options)?;
-                Ok(backend.call(request)?.into_written())
-            })?)
+            let deletes = keys.into_iter().map(|key| (key, KeyAction::Delete));
+            let written = |_: &KeyRequest, report: OpReport| report.into_written();
+            Response::DeleteMany(each_key(backend, deletes, &options, written)?)
         }
         DataCommand::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
     })
-}
-
-/// Puts a single key, and waits for the reply.
-pub(super) fn put(
-    backend: &mut dyn Backend,
-    key: &[u8],
-    value: Value,
-    options: &RequestOptions,
-) -> Result<WriteReport, Error> {
-    let request = KeyRequest::new(key, KeyAction::Put(value), options)?;
-    Ok(backend.call(request)?.into_written())
 }
 
 /// Reads a single key, and waits for the reply.
@@ -667,48 +654,47 @@ fn write_response(action: &KeyAction, report: WriteReport, ttl: Option<Duration>
     }
 }
 
-/// Sends a request for each key, one after the other. An invalid key is refused before any is sent.
+/// Sends a request for each key, even after one has failed. A key or a value outside the limits is
+/// refused before any is sent.
 fn each_key<T>(
     backend: &mut dyn CommandBackend,
-    keys: Vec<Vec<u8>>,
-    send: impl Fn(&mut dyn CommandBackend, &[u8]) -> Result<T, Error>,
+    actions: impl Iterator<Item = (Vec<u8>, KeyAction)>,
+    options: &RequestOptions,
+    convert: impl Fn(&KeyRequest, OpReport) -> T,
 ) -> Result<Vec<KeyResult<T>>, Error> {
-    for key in &keys {
-        Key::new(key)?;
+    let mut requests = Vec::new();
+    for (key, action) in actions {
+        let request = KeyRequest::new(key, action, options)?;
+        request.action.check_limits(backend.max_value())?;
+        requests.push(request);
     }
 
     let mut results = Vec::new();
-    for key in keys {
-        let result = send(backend, &key);
-        let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
-        results.push(KeyResult { key, result });
+    while let rest @ [next, ..] = &requests[results.len()..] {
+        let mut replies = backend.call_together(rest);
+        if replies.is_empty() {
+            replies.push(backend.call(next.clone()));
+        }
+        for (request, reply) in rest.iter().zip(replies) {
+            let result = reply.map(|report| convert(request, report));
+            let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
+            results.push(KeyResult { key: request.key.bytes().to_vec(), result });
+        }
     }
     Ok(results)
 }
 
-/// Writes pairs one after the other. A pair outside the limits is refused before any is sent.
 fn put_many(
     backend: &mut dyn CommandBackend,
     pairs: Vec<(Vec<u8>, Vec<u8>)>,
     options: &RequestOptions,
 ) -> Result<Response, Error> {
-    let max = backend.max_value();
-    for (key, value) in &pairs {
-        Key::new(key)?;
-        if value.len() > max {
-            return Err(LimitError::Value { len: value.len(), max }.into());
-        }
-    }
-
     let ttl = reported_ttl(backend, options);
-    let mut results = Vec::new();
-    for (key, value) in pairs {
-        let value = Value::from(value);
-        let result = put(backend, &key, value.clone(), options);
-        let result = result.map(|report| PutResponse { value, report, ttl });
-        let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
-        results.push(KeyResult { key, result });
-    }
+    let puts = pairs.into_iter().map(|(key, value)| (key, KeyAction::Put(value.into())));
+    let results = each_key(backend, puts, options, |request, report| {
+        let value = request.action.value().cloned().expect("a put has a value");
+        PutResponse { value, report: report.into_written(), ttl }
+    })?;
     Ok(Response::PutMany(results))
 }
 

@@ -123,12 +123,12 @@ pub struct RangeDigest {
 impl RangeDigest {
     /// Returns `true` if both replicas have the same keys at the same versions, barring a hash
     /// collision.
-    pub(crate) fn holds_same(&self, other: &RangeDigest) -> bool {
+    pub fn holds_same(&self, other: &RangeDigest) -> bool {
         (self.versions, self.sum) == (other.versions, other.sum)
     }
 
     /// Adds the digest of other ranges.
-    pub(crate) fn add(&mut self, other: RangeDigest) {
+    pub fn add(&mut self, other: RangeDigest) {
         self.versions += other.versions;
         self.tombstones += other.tombstones;
         self.sum = self.sum.wrapping_add(other.sum);
@@ -409,11 +409,16 @@ impl Serialize for ByteString<'_> {
     }
 }
 
-fn serialize_value<S: Serializer>(value: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
+/// Serializes a value as one string of bytes.
+pub fn serialize_value<S: Serializer>(
+    value: &Option<Value>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     value.as_deref().map(ByteString).serialize(serializer)
 }
 
-fn deserialize_value<'de, D: Deserializer<'de>>(
+/// The inverse of [`serialize_value`].
+pub fn deserialize_value<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Value>, D::Error> {
     Ok(Option::<&[u8]>::deserialize(deserializer)?.map(Value::from))

@@ -49,9 +49,6 @@ pub trait Engine: Sync {
         Ok(())
     }
 
-    /// Returns the maximum batch size for [`Client::call_batch`].
-    fn max_batch(&self) -> usize;
-
     /// Returns a client. Clients with different numbers prefer different nodes, where the store
     /// leaves a choice.
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client>;
@@ -126,11 +123,14 @@ pub trait Client: Send {
     /// Executes a request. It must not be retried once it may have had an effect.
     fn call(&mut self, request: &Request) -> Result<OpReport, Error>;
 
+    /// Returns the size that the next [batch](Client::call_batch) may have.
+    fn max_batch(&self) -> usize;
+
     /// Sends writes or gets of distinct keys at once. All must have the same level and `via`.
     ///
     /// Returns one result per request. `None` means that the request had no effect, and needs its
-    /// own [`Client::call`]. If an `only_if_absent` put would find a value, all results are `None`,
-    /// because `load` must stop at that key.
+    /// own [`Client::call`]. If an `only_if_absent` put would find a value, all results should be
+    /// `None`, because `load` stops at that key. kvsim's nodes cannot know that in advance.
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults;
 
     /// Returns the keys of `rows` that have another value on `node`. A key that the node cannot
@@ -139,28 +139,7 @@ pub trait Client: Send {
     /// # Errors
     /// The node does not answer.
     fn conflicts(&mut self, node: &Endpoint, rows: &[(Key, Value)]) -> Result<Vec<Key>, Error> {
-        let get = |key| Request {
-            via: Some(node.clone()),
-            cache: CacheMode::Peek,
-            ..Request::new(key, &KeyAction::Get, Level::One)
-        };
-        let gets: Vec<_> = rows.iter().map(|(key, _)| get(key)).collect();
-        let results = self.call_batch(&gets);
-        let mut has_answered = results.iter().any(Option::is_some);
-
-        let mut conflicts = Vec::new();
-        for (((key, value), get), result) in rows.iter().zip(&gets).zip(results) {
-            let stored = match result.unwrap_or_else(|| self.call(get)) {
-                Ok(report) => report.into_read().value,
-                Err(_) if has_answered => continue,
-                Err(error) => return Err(error),
-            };
-            has_answered = true;
-            if stored.is_some_and(|stored| stored != *value) {
-                conflicts.push(key.clone());
-            }
-        }
-        Ok(conflicts)
+        conflicts_by_gets(self, node, rows)
     }
 
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters,
@@ -179,6 +158,36 @@ pub trait Client: Send {
     fn own_nodes(&mut self) -> Option<&mut LiveClient> {
         None
     }
+}
+
+/// Implements [`Client::conflicts`] by gets through `node`.
+pub fn conflicts_by_gets(
+    client: &mut (impl Client + ?Sized),
+    node: &Endpoint,
+    rows: &[(Key, Value)],
+) -> Result<Vec<Key>, Error> {
+    let get = |key| Request {
+        via: Some(node.clone()),
+        cache: CacheMode::Peek,
+        ..Request::new(key, &KeyAction::Get, Level::One)
+    };
+    let gets: Vec<_> = rows.iter().map(|(key, _)| get(key)).collect();
+    let results = client.call_batch(&gets);
+    let mut has_answered = results.iter().any(Option::is_some);
+
+    let mut conflicts = Vec::new();
+    for (((key, value), get), result) in rows.iter().zip(&gets).zip(results) {
+        let stored = match result.unwrap_or_else(|| client.call(get)) {
+            Ok(report) => report.into_read().value,
+            Err(_) if has_answered => continue,
+            Err(error) => return Err(error),
+        };
+        has_answered = true;
+        if stored.is_some_and(|stored| stored != *value) {
+            conflicts.push(key.clone());
+        }
+    }
+    Ok(conflicts)
 }
 
 /// The results of [`Client::call_batch`].

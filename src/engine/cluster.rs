@@ -46,7 +46,7 @@ use super::local::LocalCluster;
 use super::process::KeyCleaner;
 use super::read_back::{self, ReadBack};
 use super::room::{Demand, Permit, Room};
-use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
+use super::workload::{self, BackgroundClients, ClientsPlan, OnFailure, SharedHistory};
 use super::{EngineKind, EngineUrl, kvsim};
 use crate::quoting::shell_word;
 
@@ -71,12 +71,12 @@ pub struct EngineSettings {
     pub allows_other_users: bool,
 }
 
-/// The behaviour of puts on a cluster on which kvsim is a guest.
+/// The behaviour of the running command's puts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutMode {
     /// Keys are written as typed.
     Plain,
-    /// For `fill`: the keys get the [session's prefix](EngineCluster::prefix).
+    /// For `fill`: a guest's keys get the [session's prefix](EngineCluster::prefix).
     Scratch,
     /// For `load`: replacing a different value is an error, even if it came after the check.
     KeepExisting,
@@ -809,7 +809,7 @@ impl EngineCluster {
         let level = self.engine.default_levels().write;
         let scanned = self.client.scan(prefix)?;
         let keys = scanned.found;
-        for batch in keys.chunks(self.engine.max_batch()) {
+        for batch in keys.chunks(self.client.max_batch()) {
             if self.retry.is_interrupted() {
                 return Err(error(
                     ErrorCode::Unavailable,
@@ -820,7 +820,7 @@ impl EngineCluster {
             let keys = batch.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
             let deletes: Vec<_> =
                 keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)).collect();
-            for result in workload::call_batch(&mut *self.client, &deletes) {
+            for result in workload::call_batch(&mut *self.client, &deletes, OnFailure::Stop) {
                 result?;
             }
         }
@@ -890,7 +890,7 @@ impl EngineCluster {
         let request = Request {
             via,
             ttl: options.ttl.map(Into::into),
-            only_if_absent: self.must_keep(),
+            only_if_absent: action.is_write() && self.must_keep(),
             cache: options.cache,
             ..Request::new(key, action, options.level.unwrap_or(default_level))
         };

@@ -51,11 +51,6 @@ impl Engine for Etcd {
         Ok(())
     }
 
-    /// etcd's default limit is 128 operations per transaction.
-    fn max_batch(&self) -> usize {
-        100
-    }
-
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
         let preferred = PreferredNode { index: number };
         Box::new(EtcdClient { gateway: Gateway::new(access), preferred })
@@ -354,6 +349,11 @@ fn lease_seconds(put: &Request) -> Option<u64> {
 impl Client for EtcdClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         Ok(self.answer(request)?.into_report(request))
+    }
+
+    /// etcd's default limit is 128 operations per transaction.
+    fn max_batch(&self) -> usize {
+        100
     }
 
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults {

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::{env, io};
 
-use kvsim_core::types::{Duration, Key, Level, Levels};
+use kvsim_core::types::{Duration, Key, Level, Levels, Value};
 use kvsim_sim::api::{
     ClusterConfig, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
     Scanned,
@@ -13,11 +13,11 @@ use serde::de::DeserializeOwned;
 
 use super::adapter::{
     Access, BatchResults, Client, Endpoint, Engine, Launch, NodeView, Request, Retry, Site,
-    one_group, refused,
+    conflicts_by_gets, one_group, refused,
 };
 use crate::engine::live::messages::{Decision, MembersPage, StatusPage};
 use crate::engine::live::{
-    ClientSettings, LiveClient, MAX_BATCH, NodeAddr, NodeRequest, RoutingTable, sender_name,
+    ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name,
 };
 
 pub struct Kvsim;
@@ -25,10 +25,6 @@ pub struct Kvsim;
 impl Engine for Kvsim {
     fn default_levels(&self) -> Levels {
         Levels { read: Level::Quorum, write: Level::Quorum }
-    }
-
-    fn max_batch(&self) -> usize {
-        MAX_BATCH
     }
 
     fn client(&self, access: Arc<Access>, _number: usize) -> Box<dyn Client> {
@@ -93,6 +89,10 @@ impl Client for LiveClient {
         result
     }
 
+    fn max_batch(&self) -> usize {
+        self.batch_size()
+    }
+
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
         let to_owned = |request: &Request| KeyRequest {
             key: request.key.clone(),
@@ -112,6 +112,31 @@ impl Client for LiveClient {
             }
         }
         results
+    }
+
+    fn conflicts(&mut self, node: &Endpoint, rows: &[(Key, Value)]) -> Result<Vec<Key>, Error> {
+        let keys: Vec<Key> = rows.iter().map(|(key, _)| key.clone()).collect();
+        let mut reads = Vec::new();
+        while reads.len() < keys.len() {
+            // Only the result is kept, because the values may be large.
+            let rest = &rows[reads.len()..];
+            let found = self.read_copies(&node.name, &keys[reads.len()..])?;
+            reads.extend(found.into_iter().zip(rest).map(|(read, (_, value))| {
+                read.map(|read| read.value().is_some_and(|stored| stored != value))
+            }));
+        }
+
+        let mut conflicts = Vec::new();
+        let mut unread = Vec::new();
+        for (row @ (key, _), differs) in rows.iter().zip(reads) {
+            match differs {
+                Some(true) => conflicts.push(key.clone()),
+                Some(false) => {}
+                None => unread.push(row.clone()),
+            }
+        }
+        conflicts.extend(conflicts_by_gets(self, node, &unread)?);
+        Ok(conflicts)
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

@@ -15,8 +15,8 @@
 //! Before the first request, [`discovery`] finds the cluster of the peers, or forms one.
 //!
 //! # Caveats
-//! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes
-//!   memory for every key, and others may write meanwhile.
+//! - `keys`, `count`, `dump` and `removenode` list all keys. This takes memory for each, and others
+//!   may write meanwhile.
 //! - A node counts as unresponsive after 1.25 times `--timeout`. A healthy node replies within that
 //!   timeout.
 //!
@@ -24,12 +24,16 @@
 //! `tests/integration/processes` against real processes.
 
 mod admin;
+mod agreed_reads;
 mod backend;
+pub(crate) mod bulk;
 pub(crate) mod connecting;
+mod digests;
 mod discovery;
 mod flags;
 mod http;
 pub(crate) mod identity;
+mod inquiries;
 mod key_scan;
 mod keys;
 pub(crate) mod messages;
@@ -50,16 +54,16 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::discovery::{FOUNDER, UndecidedPeers};
 pub(crate) use self::flags::{ClientFlags, DEFAULT_PEERS, parse_peer};
 pub(crate) use self::http::{
-    CLIENT_NAME, MAX_BATCH, NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent,
-    sender_name,
+    CLIENT_NAME, NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name,
 };
 use self::http::{HttpClient, NoResponse};
 pub(crate) use self::identity::{Identity, is_node_address};
+use self::keys::pace::Pace;
 use self::messages::StatusPage;
 pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::types::{Duration, NodeId, Time};
 use kvsim_sim::api::Error;
 
 /// A node's name, address and expected identity.
@@ -112,10 +116,13 @@ pub(crate) struct LiveClient {
     of_other_users: BTreeSet<String>,
     /// Addresses that returned a server error, each deprioritized until the given time.
     failing: BTreeMap<String, Time>,
+    /// Nodes that have declined an agreed read, each left out of them until the given time.
+    declining: BTreeMap<NodeId, Time>,
     /// Counts the reads whose level is below a majority, to rotate them over a key's replicas.
     weak_reads: usize,
     /// Set once this client or a fork has sent a write that needs less than a majority.
     has_weak_write: Arc<AtomicBool>,
+    pace: Pace,
     /// The last node tried by the latest key request.
     last_contact: Option<String>,
     /// Remarks for the user, kept until [`LiveClient::take_notes`].
@@ -145,8 +152,10 @@ impl LiveClient {
             silent: BTreeMap::new(),
             of_other_users: BTreeSet::new(),
             failing: BTreeMap::new(),
+            declining: BTreeMap::new(),
             weak_reads: 0,
             has_weak_write: Arc::default(),
+            pace: Pace::new(),
             last_contact: None,
             notes: Vec::new(),
         }
@@ -190,6 +199,7 @@ impl LiveClient {
         self.routing = Arc::new(routing);
         self.silent.clear();
         self.failing.clear();
+        self.declining.clear();
     }
 
     /// Returns the names of the nodes.

@@ -63,11 +63,6 @@ impl Engine for Valkey {
         Err(unsupported("Valkey and Redis read from one node, so they have no quorum read", hint))
     }
 
-    /// Batches are small because Ctrl-C must wait for one, and its keys may be sent one by one.
-    fn max_batch(&self) -> usize {
-        250
-    }
-
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
         Box::new(ValkeyClient::new(access, number))
     }

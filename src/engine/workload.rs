@@ -69,9 +69,10 @@ impl SharedHistory {
         &self,
         client: &mut dyn Client,
         requests: &[Request],
+        on_failure: OnFailure,
     ) -> Vec<Result<OpReport, Error>> {
         let tickets: Vec<_> = requests.iter().map(|request| self.begin(request)).collect();
-        let results = call_batch(client, requests);
+        let results = call_batch(client, requests, on_failure);
         for ((ticket, request), result) in tickets.into_iter().zip(requests).zip(&results) {
             self.end(ticket, request, result);
         }
@@ -79,10 +80,21 @@ impl SharedHistory {
     }
 }
 
+/// What becomes of the unsent requests of a batch once one has failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnFailure {
+    Stop,
+    GoOn,
+}
+
 /// Sends the requests of a [batch](Client::call_batch) without recording them. Requests that
-/// the client could not batch are sent one by one, up to the first failure. Each batched report
-/// gets an equal share of the batch's time.
-pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
+/// the client could not batch are sent one by one. Each batched report gets an equal share of the
+/// batch's time.
+pub fn call_batch(
+    client: &mut dyn Client,
+    requests: &[Request],
+    on_failure: OnFailure,
+) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.call_batch(requests);
     let elapsed = clock.elapsed();
@@ -101,7 +113,7 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
             )),
             None => call(client, request),
         };
-        has_failed |= result.is_err();
+        has_failed |= result.is_err() && on_failure == OnFailure::Stop;
         results.push(result);
     }
     results

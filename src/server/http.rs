@@ -60,6 +60,7 @@
 //! Tests: `http/tests.rs`, `http/tests/hostile.rs`, `tests/integration/processes/http.rs` and
 //! `tests/integration/cli/ui.rs`.
 
+mod bulk;
 mod connection;
 mod counters;
 mod error;

@@ -9,6 +9,7 @@ use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpR
 use tokio::sync::watch;
 
 use crate::engine::live::Identity;
+use crate::engine::live::bulk::{Finding, Inquiry};
 use crate::engine::live::messages::{Decision, MembersPage, RingPage, RpcResponse, StatusPage};
 pub use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Duration, Key};
@@ -23,6 +24,18 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
         timeout: Option<Duration>,
         client: ClientConnection,
     ) -> impl Future<Output = Result<OpReport, Error>> + Send;
+
+    /// Executes requests for distinct keys at the same time, and returns their results in order.
+    /// After an outer error, none was started.
+    fn requests(
+        &self,
+        requests: Vec<KeyRequest>,
+        timeout: Duration,
+        client: ClientConnection,
+    ) -> impl Future<Output = Result<Vec<Result<OpReport, Error>>, Error>> + Send;
+
+    /// Answers a valid inquiry about the node's own store.
+    fn inquire(&self, inquiry: Inquiry) -> impl Future<Output = Result<Finding, Error>> + Send;
 
     /// Returns the node's status.
     fn status(&self) -> impl Future<Output = Result<StatusPage, Error>> + Send;

@@ -12,9 +12,11 @@ mod reports;
 use std::collections::BTreeSet;
 
 pub use self::reports::{EngineRun, comparison, opening, removed_keys};
-use kvsim_core::types::{Duration, Key, Value};
+use kvsim_core::node::agreed_reads::AgreedRead;
+use kvsim_core::types::{Duration, Key, Level, Value};
 use kvsim_sim::api::{
-    Backend, ClientsOptions, ClientsReport, Error, ErrorCode, KeyCount, Load, Servers,
+    Backend, ClientsOptions, ClientsReport, Error, ErrorCode, KeyCount, KeyRequest, Load, OpReport,
+    Servers,
 };
 
 use super::input::{LostStep, Typed};
@@ -123,6 +125,18 @@ impl Session for RealSession {
 impl CommandBackend for EngineCluster {
     fn node_names(&self) -> Vec<String> {
         self.addresses().into_iter().map(|(name, _)| name).collect()
+    }
+
+    fn read_agreed(
+        &mut self,
+        keys: &[Key],
+        level: Option<Level>,
+    ) -> Option<Vec<Option<AgreedRead>>> {
+        EngineCluster::read_agreed(self, keys, level)
+    }
+
+    fn call_together(&mut self, requests: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
+        self.send_together(requests)
     }
 
     fn conflicts(&mut self, rows: &mut dyn Iterator<Item = (Key, Value)>) -> BTreeSet<Key> {

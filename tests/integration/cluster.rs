@@ -11,6 +11,7 @@ mod clocks;
 mod crashes;
 mod determinism;
 mod disks;
+mod dumps;
 mod false_positives;
 mod faults;
 mod forced_removal;

@@ -2,6 +2,7 @@
 
 #![cfg(unix)]
 
+pub(crate) mod bulk;
 mod client;
 mod clock;
 mod faults;

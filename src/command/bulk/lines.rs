@@ -224,7 +224,7 @@ fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
 /// form.
 pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     let plain = [key, b"\t", value, b"\n"].concat();
-    let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
+    let has_line_end = memchr::memchr2(b'\n', b'\r', &plain[..plain.len() - 1]).is_some();
     // At the start of a file, `load` would strip a byte order mark, and refuse an archive.
     let is_text =
         decoding::text(&plain).is_ok() && !decoding::has_mark(&plain) && packing(&plain).is_none();

@@ -1,6 +1,7 @@
 use std::{fs, io};
 
-use kvsim_core::types::{Duration, Key};
+use kvsim_core::types::{Duration, Key, Value};
+use kvsim_sim::api::{Error, KeyAction, KeyRequest, OpReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
@@ -9,7 +10,7 @@ use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line}
 use super::window::MAX_BYTES;
 use super::*;
 use crate::command::CommandBackend;
-use crate::command::execute::{get, put};
+use crate::command::execute::get;
 use crate::command::grammar::{Delimiter, FileLayout};
 use crate::command::render::{TextStyle, text};
 use crate::command::response::LoadReport;
@@ -26,13 +27,22 @@ fn cluster() -> Cluster {
     Cluster::open(config, Backing::Memory).unwrap().0
 }
 
+fn put(
+    cluster: &mut Cluster,
+    key: &[u8],
+    value: Value,
+    options: &RequestOptions,
+) -> Result<OpReport, Error> {
+    cluster.call(KeyRequest::new(key, KeyAction::Put(value), options)?)
+}
+
 /// Loads a file with this content into a new cluster.
 fn loaded(content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
     loaded_as(None, content)
 }
 
 fn dump(
-    backend: &mut dyn Backend,
+    backend: &mut dyn CommandBackend,
     path: &Path,
     format: Option<FileFormat>,
     options: &RequestOptions,
@@ -456,14 +466,14 @@ fn filled(keys: usize, options: &RequestOptions) -> Cluster {
     cluster
 }
 
-/// Puts 500 keys with this TTL and dumps them. Returns the number of keys before the dump, its
-/// size, and the printed text.
+/// Puts 500 keys with this TTL and dumps them by gets, which take time. Returns the number of keys
+/// before the dump, its size, and the printed text.
 fn dumped_with_ttl(milliseconds: u64) -> (u64, DumpSize, String) {
     let ttl = Some(Duration::from_millis(milliseconds).into());
     let mut cluster = filled(500, &RequestOptions { ttl, ..RequestOptions::default() });
     let listed = cluster.inspect().count();
-    let response =
-        dump(&mut cluster, Path::new("-"), None, &RequestOptions::default(), &mut |_| {}).unwrap();
+    let by_gets = RequestOptions::default().via("node1");
+    let response = dump(&mut cluster, Path::new("-"), None, &by_gets, &mut |_| {}).unwrap();
     let printed = String::from_utf8(text::render(&response, TextStyle::default())).unwrap();
     let Response::Dumped { size, .. } = response else { panic!("{response:?}") };
     (listed, size, printed)
@@ -486,7 +496,7 @@ fn dump_counts_expired_keys() {
 
 #[test]
 fn large_values_are_read_one_at_a_time() {
-    let options = RequestOptions::default();
+    let options = RequestOptions::default().via("node1");
     let virtual_time = |bytes| {
         let mut cluster = filled(1, &options);
         for key in b'a'..=b'h' {

@@ -14,6 +14,7 @@ use kvsim_sim::Cluster;
 use kvsim_sim::api::{Backend, Diagnostic, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 
 use crate::command::{CommandBackend, Hints};
+use crate::engine::live::bulk::MAX_WRITE_BYTES;
 
 /// The pending puts, whose keys must differ. They count as acknowledged in the order in which they
 /// were started.
@@ -21,14 +22,16 @@ use crate::command::{CommandBackend, Hints};
 pub(super) struct PutWindow {
     /// On a simulated cluster: the started puts, oldest first.
     in_flight: VecDeque<PendingPut>,
-    /// On a real store: the puts for the next batch, each with its number.
-    batch: Vec<(u64, KeyRequest)>,
+    /// On a real store: the puts for the next batch.
+    batch: Vec<(BatchedPut, KeyRequest)>,
     /// The total value size of pending puts.
     pending_bytes: usize,
     /// The number of acknowledged puts.
     pub acknowledged: u64,
     /// The number of acknowledged puts that have a TTL.
     pub ttls: u64,
+    /// The number of the last acknowledged put.
+    pub last_number: u64,
     /// The total time spent waiting for acknowledged puts.
     pub took: Duration,
 }
@@ -38,6 +41,25 @@ struct PendingPut {
     bytes: usize,
     has_ttl: bool,
     id: OperationId,
+}
+
+/// A put, with the skipped rows that follow it. Those count only once it is acknowledged.
+struct BatchedPut {
+    number: u64,
+    rows: Rows,
+}
+
+/// Consecutive puts or skipped rows.
+struct Rows {
+    count: u64,
+    ttls: u64,
+    last_number: u64,
+}
+
+impl Rows {
+    fn one(number: u64, has_ttl: bool) -> Rows {
+        Rows { count: 1, ttls: has_ttl.into(), last_number: number }
+    }
 }
 
 /// The first put that failed. Later puts, up to the number `last_sent`, may have taken effect.
@@ -84,9 +106,11 @@ impl PutWindow {
         Ok(())
     }
 
-    /// Waits for all puts.
+    /// Waits for all puts. After Ctrl-C, it drops those that are not sent yet.
     pub fn finish(&mut self, backend: &mut dyn CommandBackend) -> Result<(), FailedPut> {
-        let Some(cluster) = backend.simulator() else { return self.send_batch(backend) };
+        let Some(cluster) = backend.simulator() else {
+            return if backend.must_stop() { Ok(()) } else { self.send_batch(backend) };
+        };
         while !self.in_flight.is_empty() {
             self.wait_for_oldest(cluster)?;
         }
@@ -118,7 +142,8 @@ impl PutWindow {
             self.send_batch(backend)?;
         }
         self.pending_bytes += bytes;
-        self.batch.push((number, put));
+        let rows = Rows::one(number, put.options.ttl.is_some());
+        self.batch.push((BatchedPut { number, rows }, put));
 
         if self.batch.len() >= backend.max_batch() {
             self.send_batch(backend)?;
@@ -132,19 +157,17 @@ impl PutWindow {
         }
         self.pending_bytes = 0;
 
-        let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
-        let have_ttl: Vec<bool> = batch.iter().map(|put| put.options.ttl.is_some()).collect();
+        let (puts, batch): (Vec<BatchedPut>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
         let replies = backend.call_batch(batch);
 
         // The whole batch was sent, so puts after the first failure may have taken effect too.
         let last_sent = match replies.iter().rposition(may_have_written) {
-            Some(index) => numbers[index],
+            Some(index) => puts[index].number,
             None => 0,
         };
-        for (index, reply) in replies.into_iter().enumerate() {
-            let number = numbers[index];
+        for (BatchedPut { number, rows }, reply) in puts.into_iter().zip(replies) {
             match reply {
-                Ok(report) => self.acknowledge(have_ttl[index], report.into_written().took.into()),
+                Ok(report) => self.acknowledge(rows, report.into_written().took.into()),
                 Err(error) => {
                     let cause = Hints::new(backend).diagnose(&error).into();
                     return Err(FailedPut { number, last_sent: last_sent.max(number), cause });
@@ -154,12 +177,11 @@ impl PutWindow {
         Ok(())
     }
 
-    fn acknowledge(&mut self, has_ttl: bool, took: Duration) {
+    fn acknowledge(&mut self, rows: Rows, took: Duration) {
         self.took += took;
-        self.acknowledged += 1;
-        if has_ttl {
-            self.ttls += 1;
-        }
+        self.acknowledged += rows.count;
+        self.ttls += rows.ttls;
+        self.last_number = rows.last_number;
     }
 
     /// Waits for the oldest put. If it fails, waits for all others too, and ignores their results.
@@ -172,7 +194,7 @@ impl PutWindow {
             Ok(_) => {
                 // Count only the wait, not the put's latency, because the puts overlap.
                 let waited = cluster.now().since(before);
-                self.acknowledge(oldest.has_ttl, waited);
+                self.acknowledge(Rows::one(oldest.number, oldest.has_ttl), waited);
                 Ok(())
             }
             Err(error) => {
@@ -204,7 +226,7 @@ fn may_have_written(reply: &Result<OpReport, Error>) -> bool {
 }
 
 /// The size of the values in flight. It bounds memory use with large values.
-pub(super) const MAX_BYTES: usize = 1 << 20;
+pub(super) const MAX_BYTES: usize = MAX_WRITE_BYTES;
 
 #[cfg(test)]
 mod tests;

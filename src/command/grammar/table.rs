@@ -178,7 +178,7 @@ pub static SPECS: &[Spec] = &[
         .brief("write several keys")
         .repeats(2)
         .flags(&[TTL, CONSISTENCY, VIA])
-        .summary("Writes several keys, one after the other. Each succeeds or fails independently.")
+        .summary("Writes several keys. Each succeeds or fails independently.")
         .example("mput apple 1 banana 2 cherry 3")
         .build(|args| {
             let mut pairs = Vec::new();
@@ -191,7 +191,7 @@ pub static SPECS: &[Spec] = &[
         .brief("read several keys")
         .repeats(1)
         .flags(&[CONSISTENCY, VIA])
-        .summary("Reads several keys, one after the other. Each succeeds or fails independently.")
+        .summary("Reads several keys. Each succeeds or fails independently.")
         .example("mget apple banana cherry")
         .build(|args| {
             Ok(Command::Data(DataCommand::GetMany { keys: args.keys(), options: args.request() }))

@@ -538,7 +538,7 @@ fn key_results<T>(
 
     let mut keys = counted(results.len() as u64, "key");
     if succeeded < results.len() {
-        keys = format!("{succeeded} of {keys}");
+        keys = format!("{} of {keys}", grouped(succeeded as u64));
     }
     (keys, took)
 }

@@ -143,7 +143,13 @@ mod tests {
     fn listing(table: &BTreeMap<u8, (u64, bool)>) -> Vec<KeyListing> {
         let listed = |(&key, &(time, visible)): (&u8, &(u64, bool))| {
             let version = Version { time: Time(time), ..Version::ZERO };
-            KeyListing { key: Key::new([key]).unwrap(), version, visible, has_intent: false }
+            KeyListing {
+                key: Key::new([key]).unwrap(),
+                version,
+                visible,
+                has_intent: false,
+                has_ttl: false,
+            }
         };
         let mut listing: Vec<KeyListing> = table.iter().map(listed).collect();
         listing.sort_by(|one, other| one.key.cmp(&other.key));

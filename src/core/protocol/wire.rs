@@ -37,7 +37,7 @@ mod frame;
 #[cfg(test)]
 mod tests;
 
-pub use content::{MAX_CONTENT_BYTES, PeerAddr, PeerList};
+pub use content::{MAX_CONTENT_BYTES, PeerAddr, PeerList, are_valid_ranges};
 pub use frame::{Frame, FrameError, Frames, VERSION};
 
 pub use crate::protocol::envelope::Envelope;

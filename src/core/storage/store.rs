@@ -670,7 +670,7 @@ pub(crate) struct GcCounts {
 }
 
 /// A key in a page of [`Store::list`]. Ordered by key, and then by version.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct KeyListing {
     /// The key.
     pub key: Key,
@@ -681,13 +681,15 @@ pub struct KeyListing {
     /// `true` if it has an intent: a transaction's write that is not resolved yet. The other fields
     /// then describe the old value, even if the transaction has committed.
     pub has_intent: bool,
+    /// `true` if its value has a TTL.
+    pub has_ttl: bool,
 }
 
 impl KeyListing {
     fn new(key: Key, slot: Slot, now: Time) -> KeyListing {
-        let Slot { version, has_intent, .. } = slot;
+        let Slot { version, has_intent, expires, .. } = slot;
         let visible = !slot.is_dead(now);
-        KeyListing { key, version, visible, has_intent }
+        KeyListing { key, version, visible, has_intent, has_ttl: expires.is_some() }
     }
 }
 

@@ -44,7 +44,7 @@ impl Backend for EngineCluster {
     }
 
     fn max_batch(&mut self) -> usize {
-        self.engine.max_batch()
+        self.client.max_batch()
     }
 
     fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {

@@ -1,14 +1,19 @@
-//! Sends the batches of `load`, `fill` and `dump`.
+//! Sends the batches of `load`, `fill`, `dump`, `mget` and `mput`.
 //!
 //! On an external etcd, Valkey or Redis cluster, kvsim is a *guest*, and protects the existing
-//! values according to the [`PutMode`]. `fill` writes under the session's prefix, and `load` does
-//! not replace values unless it is told to.
+//! values according to the [`PutMode`]. `fill` writes under the session's prefix. On every
+//! store, `load` does not replace values unless it is told to.
 
-use kvsim_core::types::Key;
+use std::collections::BTreeSet;
+
+use kvsim_core::node::agreed_reads::AgreedRead;
+use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::{Error, KeyRequest, OpReport};
 
 use super::{EngineCluster, PutMode};
 use crate::engine::adapter::Request;
+use crate::engine::live::bulk::MAX_WRITE_BYTES;
+use crate::engine::workload::OnFailure;
 
 impl EngineCluster {
     /// Implements [`Backend::call_batch`](kvsim_sim::api::Backend::call_batch). An outer error
@@ -37,9 +42,44 @@ impl EngineCluster {
             }
         }
 
-        let mut results = self.history.call_batch(&mut *self.client, &requests);
+        let mut results = self.history.call_batch(&mut *self.client, &requests, OnFailure::Stop);
         results.extend(refusal.map(Err));
         Ok(results)
+    }
+
+    /// Sends the first of the `requests` of `mget` or `mput` as one batch. Returns their results,
+    /// or none if the store or the first request does not allow that.
+    pub(crate) fn send_together(
+        &mut self,
+        requests: &[KeyRequest],
+    ) -> Vec<Result<OpReport, Error>> {
+        if self.own_nodes().is_none() || self.retry.is_interrupted() {
+            return Vec::new();
+        }
+
+        // A key that comes again must wait, so that its last value stays.
+        let mut keys = BTreeSet::new();
+        let mut bytes = 0;
+        let mut batch = Vec::new();
+        for request in requests.iter().take(self.client.max_batch()) {
+            if bytes >= MAX_WRITE_BYTES || !keys.insert(&request.key) {
+                break;
+            }
+            let Ok(prepared) = self.prepare_request(request) else { break };
+            bytes += request.size();
+            batch.push(prepared);
+        }
+        self.history.call_batch(&mut *self.client, &batch, OnFailure::GoOn)
+    }
+
+    /// Returns `None` unless the store is kvsim. These reads are not part of the history.
+    pub(crate) fn read_agreed(
+        &mut self,
+        keys: &[Key],
+        level: Option<Level>,
+    ) -> Option<Vec<Option<AgreedRead>>> {
+        let level = level.unwrap_or(self.levels.read);
+        Some(self.own_nodes()?.read_agreed(keys, level))
     }
 
     /// Returns true if a put must not replace a value.

@@ -25,8 +25,8 @@ impl EngineCluster {
 
         // A client of its own leaves the routing and the connections of the prompt's as they are.
         let mut client = self.new_client(0);
-        let mut replicas = self.replicas_with_keys(rows.size_hint().0 as u64);
-        let max_batch = self.engine.max_batch();
+        let mut replicas = self.replicas_with_keys();
+        let max_batch = client.max_batch();
         while !replicas.is_empty() && !self.retry.is_interrupted() {
             let batch: Vec<(Key, Value)> = rows.take(max_batch).collect();
             if batch.is_empty() {
@@ -44,22 +44,15 @@ impl EngineCluster {
         conflicts
     }
 
-    /// Returns the nodes that answer and are not empty, for a check of so many `rows`.
-    fn replicas_with_keys(&mut self, rows: u64) -> Vec<Replica> {
+    /// Returns the nodes that answer and may have keys.
+    fn replicas_with_keys(&mut self) -> Vec<Replica> {
         let mut replicas = Vec::new();
         for (report, view) in self.views() {
             let (Some(view), Ok(node)) = (view, self.endpoint(&report.name)) else { continue };
-            let keys = match (self.own_nodes(), view.keys) {
-                // The count of kvsim's own nodes leaves out the new keys of a transaction that has
-                // just committed, so even 0 proves nothing there.
-                (Some(nodes), Some(count)) if count <= rows * LISTED_PER_READ => {
-                    nodes.keys_with_values(&node.name).ok()
-                }
-                (None, Some(0)) => Some(BTreeSet::new()),
-                _ => None,
-            };
-            if keys.as_ref().is_none_or(|keys| !keys.is_empty()) {
-                replicas.push(Replica { node, placement: view.placement, keys });
+            // The count of kvsim's own nodes leaves out the new keys of a transaction that has just
+            // committed, so even 0 proves nothing there.
+            if view.keys != Some(0) || self.own_nodes().is_some() {
+                replicas.push(Replica { node, placement: view.placement });
             }
         }
         replicas
@@ -70,8 +63,6 @@ impl EngineCluster {
 struct Replica {
     node: Endpoint,
     placement: Placement,
-    /// All keys that it has, if they are known. That only saves the reads of the others.
-    keys: Option<BTreeSet<Key>>,
 }
 
 impl Replica {
@@ -85,10 +76,6 @@ impl Replica {
     }
 
     fn may_have(&self, key: &Key) -> bool {
-        self.keys.as_ref().is_none_or(|keys| keys.contains(key))
-            && (self.placement)(key).contains(&self.node.name)
+        (self.placement)(key).contains(&self.node.name)
     }
 }
-
-/// A kvsim node lists more keys than this in the time of one read.
-const LISTED_PER_READ: u64 = 20;

@@ -7,36 +7,41 @@ use std::collections::BTreeMap;
 
 use kvsim_core::error::LostMajority;
 use kvsim_core::storage::directory::node_uid;
-use kvsim_core::types::{Key, Level};
+use kvsim_core::types::Key;
 use kvsim_sim::api::summary::{REBALANCING_NOTE, outage_note};
 use kvsim_sim::api::{
     Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberState,
     MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport,
-    NodeState, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned,
-    StatsReport, StatusReport, StoredKeys, VoterReport,
+    NodeState, OperationCounts, Placement, ReplicaCopy, RingReport, Scanned, StatsReport,
+    StatusReport, VoterReport,
 };
 
-use super::key_scan::{ClusterKeys, MergedKeys};
+use super::bulk::MAX_READS;
+use super::key_scan::visible;
 use super::messages::{MembersPage, StatusPage};
 use super::{LiveClient, NodeAddr};
 
 impl LiveClient {
     /// Returns all keys that have a value, in byte order.
     pub(crate) fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        let ClusterKeys { mut merged, skipped, is_rebalancing } = self.list_cluster()?;
+        let mut census = self.list_cluster()?;
+        let mut keys = census.take_keys();
 
         // A listing cannot tell whether a key with an intent (a transaction's pending write) has a
         // value, so read those keys.
-        let with_intents = std::mem::take(&mut merged.with_intents);
-        merged.keys.retain(|key| !with_intents.contains(key));
-        for key in with_intents {
-            let options =
-                RequestOptions { level: Some(Level::Quorum), ..RequestOptions::default() };
-            if self.get(&key, &options)?.value.is_some() {
-                merged.keys.push(key);
+        let mut undecided: Vec<_> = keys.iter_mut().filter(|listed| listed.has_intent).collect();
+        for chunk in undecided.chunks_mut(MAX_READS) {
+            let names: Vec<Key> = chunk.iter().map(|listed| listed.key.clone()).collect();
+            for (listed, read) in chunk.iter_mut().zip(self.get_all(&names, &Default::default())?) {
+                listed.visible = read.value.is_some();
+                listed.has_ttl = read.ttl.is_some();
+                listed.version = listed.version.max(read.version.unwrap_or_default());
             }
         }
-        Ok(Scanned { skipped, is_rebalancing, ..Scanned::complete(merged.visible()) })
+
+        let (skipped, is_rebalancing) = (census.skipped.clone(), census.is_rebalancing);
+        let scanned = Scanned { skipped, is_rebalancing, ..Scanned::complete(visible(&keys)) };
+        Ok(scanned)
     }
 }
 
@@ -58,15 +63,13 @@ impl Inspection for LiveClient {
     }
 
     fn keys_on(&mut self, name: &str) -> Result<Vec<Vec<u8>>, Error> {
-        let (merged, _) = self.list(&self.select(Some(name))?)?;
-        Ok(merged.visible())
+        let node = self.select(Some(name))?.remove(0);
+        Ok(visible(&self.list_node(&node)?))
     }
 
-    /// Lists all keys, so it takes O(keys).
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        // List first, because that brings the ring up to date.
-        let ClusterKeys { merged, is_rebalancing, .. } = self.list_cluster()?;
-        let stored = self.stored_keys(merged);
+        // Count first, because that brings the ring up to date.
+        let (counts, is_rebalancing) = self.count_cluster()?;
         let nodes = self.node_reports()?;
         let counters = self.counters()?;
         // Drop the notes about unresponsive nodes, because the report itself shows them as down.
@@ -89,7 +92,7 @@ impl Inspection for LiveClient {
             total.indeterminate = total.indeterminate.saturating_add(operations.indeterminate);
             total.in_flight = total.in_flight.saturating_add(operations.in_flight);
         }
-        Ok(StatsReport::new(reports.into_iter(), &stored, &self.routing.ring, total))
+        Ok(StatsReport::from_counts(reports.into_iter(), &counts, &self.routing.ring, total))
     }
 
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
@@ -229,16 +232,6 @@ impl Inspection for LiveClient {
 }
 
 impl LiveClient {
-    /// Returns the listed keys, with the copies counted by node ID.
-    pub(super) fn stored_keys(&self, merged: MergedKeys) -> StoredKeys {
-        let copies = merged
-            .copies
-            .iter()
-            .filter_map(|(name, count)| Some((self.routing.member(name)?.id, *count)))
-            .collect();
-        StoredKeys { copies, keys: merged.keys }
-    }
-
     /// Builds a node's report from `/status`. No page means that the node is down.
     fn node_report(&self, node: &NodeAddr, status: Option<&StatusPage>) -> NodeReport {
         let vnodes = self.routing.member(&node.name).map_or(0, |member| member.vnodes);

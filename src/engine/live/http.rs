@@ -17,15 +17,16 @@ use std::thread;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::config::ConfigBuilder;
 use ureq::http::{HeaderMap, Request};
 use ureq::typestate::AgentScope;
 
-use super::NodeAddr;
 use super::connecting::{self, OtherUser, TIMED_OUT, never_connected};
 use super::messages::{BadField, ErrorReply, decode};
+use super::{NodeAddr, bulk};
 use crate::engine::live::Identity;
 use crate::users::Users;
 
@@ -59,6 +60,12 @@ impl NodeRequest {
             connect_timeout: None,
             step_timeout: None,
         }
+    }
+
+    /// Returns a request to one of the [`bulk`] routes.
+    pub(super) fn bulk(path: &str, message: &impl Serialize) -> NodeRequest {
+        let is_repeatable = path != bulk::WRITE_PATH;
+        NodeRequest { body: bulk::encode(message), is_repeatable, ..NodeRequest::new("POST", path) }
     }
 
     /// Limits connecting to half of `wait`. If connecting times out, the client knows that nothing
@@ -108,7 +115,7 @@ impl NodeRequest {
         let sender = format!("the node at {address}");
         let response = NodeResponse {
             sender,
-            may_have_written: self.method != "GET",
+            may_have_written: !self.is_repeatable,
             status: head.status.as_u16(),
             headers: head.headers,
             body,
@@ -139,6 +146,12 @@ impl NodeResponse {
 
     pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
+    }
+
+    /// Returns the response to one operation of this response's batch.
+    pub(super) fn part(&self, status: u16, body: Vec<u8>) -> NodeResponse {
+        let (sender, may_have_written) = (self.sender.clone(), self.may_have_written);
+        NodeResponse { sender, may_have_written, status, headers: HeaderMap::new(), body }
     }
 
     /// Returns the response if it is successful, or else its error.
@@ -243,13 +256,13 @@ impl HttpClient {
             // ureq closes the connection after a timeout.
             let request =
                 NodeRequest { step_timeout: Some(timeout), ..request.connecting_within(timeout) };
-            return send_once(&self.workers.borrow().pools[0], node, &request);
+            return send_once(&self.workers.borrow().pool, node, &request);
         }
         self.send_all(vec![(node, request, timeout)]).swap_remove(0)
     }
 
-    /// Sends all requests at once, each with its timeout. Returns the results in the order of the
-    /// requests.
+    /// Sends requests to several nodes at once, each with its timeout. Returns the results in the
+    /// order of the requests.
     pub fn send_all(
         &self,
         requests: Vec<(&NodeAddr, NodeRequest, Duration)>,
@@ -259,15 +272,12 @@ impl HttpClient {
         let mut workers = self.workers.borrow_mut();
         let deadlines: Vec<_> = requests.iter().map(|(.., timeout)| started + *timeout).collect();
 
-        // Neighbouring threads share a pool, which then needs connections to few nodes.
-        let mut requests: Vec<_> = requests.into_iter().enumerate().collect();
-        requests.sort_by_key(|(_, (node, ..))| &node.address);
-        for (thread, (index, (node, request, timeout))) in requests.into_iter().enumerate() {
+        for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
             let sender = sender.clone();
             let node = node.clone();
             let request = request.connecting_within(timeout);
             if !self.is_interrupted() {
-                workers.run(thread, move |agent| {
+                workers.run(index, move |agent| {
                     let result = send_once(agent, &node, &request);
                     // The receiver is gone after a timeout or Ctrl-C.
                     let _ = sender.send((index, result));
@@ -295,9 +305,9 @@ impl HttpClient {
         // start such a request after the client's next one.
         if results.iter().any(Option::is_none) {
             let abandoned = std::mem::replace(&mut *workers, Workers::new());
-            abandoned.pools.into_iter().for_each(Agent::shutdown);
+            abandoned.pool.shutdown();
         }
-        workers.threads.truncate(MAX_BATCH);
+        workers.threads.truncate(MAX_IDLE_NODES);
 
         let results = results.into_iter().map(|result| match result {
             Some(result) => result,
@@ -311,9 +321,8 @@ impl HttpClient {
 /// The threads that send a client's requests, and their connections.
 #[derive(Debug)]
 struct Workers {
-    /// A pool checks its connections before reuse, and closes idle ones before the node would. Each
-    /// request locks it for a time that is quadratic in its size, so there are several.
-    pools: [Agent; POOLS],
+    /// It checks its connections before reuse, and closes idle ones before the node would.
+    pool: Agent,
     /// Each thread's queue, holding at most one job. Dropping it ends the thread.
     threads: Vec<Sender<Job>>,
 }
@@ -322,22 +331,18 @@ type Job = Box<dyn FnOnce(&Agent) + Send>;
 
 impl Workers {
     fn new() -> Workers {
-        let pool = |_| {
-            let config = peer_config(WORKER_STEP_TIMEOUT)
-                .user_agent(CLIENT_NAME)
-                .max_idle_connections(MAX_IDLE_CONNECTIONS / POOLS)
-                .max_idle_connections_per_host(THREADS_PER_POOL);
-            // A cluster with `--allow-other-users` may be anybody's.
-            connecting::agent(config, Users::All)
-        };
-        Workers { pools: std::array::from_fn(pool), threads: Vec::new() }
+        let config = peer_config(WORKER_STEP_TIMEOUT)
+            .user_agent(CLIENT_NAME)
+            .max_idle_connections(MAX_IDLE_NODES);
+        // A cluster with `--allow-other-users` may be anybody's.
+        Workers { pool: connecting::agent(config, Users::All), threads: Vec::new() }
     }
 
     /// Hands a job to the thread with this index, and starts that thread if need be.
     fn run(&mut self, index: usize, job: impl FnOnce(&Agent) + Send + 'static) {
         while self.threads.len() <= index {
             let (queue, jobs) = channel::<Job>();
-            let agent = self.pools[self.threads.len() / THREADS_PER_POOL % POOLS].clone();
+            let agent = self.pool.clone();
             thread::spawn(move || jobs.iter().for_each(|job| job(&agent)));
             self.threads.push(queue);
         }
@@ -407,13 +412,8 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 pub(crate) const CLIENT_NAME: &str = "kvsim-client";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
-/// The maximum number of requests in a batch, and of worker threads that a client keeps. Each
-/// request takes a connection, and macOS allows a process 256 open files by default.
-pub(crate) const MAX_BATCH: usize = 64;
-/// More than a batch needs, because each batch is spread differently over the nodes.
-const MAX_IDLE_CONNECTIONS: usize = 96;
-const POOLS: usize = 4;
-const THREADS_PER_POOL: usize = MAX_BATCH / POOLS;
+/// A client keeps a thread and a connection for each node, up to this number.
+const MAX_IDLE_NODES: usize = 32;
 /// A worker's timeout for each step of a request. It is longer than the ring change timeout.
 const WORKER_STEP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(130);
 const FORBIDDEN: u16 = 403;
@@ -442,7 +442,7 @@ mod tests {
     fn requests_reuse_threads() {
         let client = HttpClient::new();
         let first = sending_thread(&client);
-        for (count, kept) in [(1, 1), (3, 3), (1, 3), (MAX_BATCH + 1, MAX_BATCH)] {
+        for (count, kept) in [(1, 1), (3, 3), (1, 3), (MAX_IDLE_NODES + 1, MAX_IDLE_NODES)] {
             assert!(are_refused(&client, count));
             assert_eq!(client.workers.borrow().threads.len(), kept);
             assert_eq!(sending_thread(&client), first);

@@ -1,88 +1,111 @@
-//! Lists the keys of the nodes, page by page, and merges the listings with a [`MergedScan`].
+//! Counts and lists the keys of a cluster. Both begin with the nodes' [digests](super::digests). A
+//! count lists only the ranges that differ, and a listing takes each other range from one node.
 //!
-//! A listing is no snapshot. If the ring changes, a key may move to a node that was listed already,
+//! Neither is a snapshot. If the ring changes, a key may move to a node that was listed already,
 //! or to one that the client does not know. So the client asks the nodes for their rings
 //! afterwards. A node discards keys only after it has adopted a newer epoch, so if the client's
 //! ring is still the newest, and has no change in progress, no key has moved.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kvsim_core::node::MergedScan;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::store::KeyListing;
-use kvsim_core::types::{Key, Value};
+use kvsim_core::types::{Key, TokenRange};
 use kvsim_sim::api::Error;
+use kvsim_sim::api::summary::KeyCounts;
 
-use super::http::NodeRequest;
-use super::keys::percent_encoded;
-use super::messages::{KeysPage, RingPage};
-use super::{LiveClient, NodeAddr, RoutingTable, unanswered};
+use super::bulk::{Finding, Inquiry};
+use super::digests::Digests;
+use super::inquiries::{Failures, Page};
+use super::messages::RingPage;
+use super::{LiveClient, NodeAddr, RoutingTable};
 
-/// The merged key listings of several nodes.
-pub struct MergedKeys {
-    /// The keys whose newest version is a value, in (token, key) order.
-    pub keys: Vec<Key>,
-    /// The number of keys with a value in each node's table.
-    pub copies: BTreeMap<String, u64>,
-    /// The keys that have an intent, a transaction's pending write, on any node. Only a get can
-    /// tell whether they have a value.
-    pub with_intents: BTreeSet<Key>,
-}
-
-impl MergedKeys {
-    /// Merges the whole listing of each node.
-    fn new(listings: BTreeMap<&str, Vec<KeyListing>>) -> MergedKeys {
-        let mut copies = BTreeMap::new();
-        let mut pages = Vec::new();
-        let mut with_intents = BTreeSet::new();
-        for (name, mut listing) in listings {
-            // The merge needs sorted input, so do not trust the node's order.
-            listing.sort_unstable();
-            let values = listing.iter().filter(|entry| entry.visible).count();
-            copies.insert(name.to_owned(), values as u64);
-            let intents = listing.iter().filter(|entry| entry.has_intent);
-            with_intents.extend(intents.map(|entry| entry.key.clone()));
-            pages.push(listing);
-        }
-        let visible = MergedScan::from_pages(pages).filter(|newest| newest.visible);
-        MergedKeys { keys: visible.map(|newest| newest.key).collect(), copies, with_intents }
-    }
-
-    /// Returns the keys with a value, in byte order.
-    pub fn visible(self) -> Vec<Vec<u8>> {
-        let mut keys: Vec<Vec<u8>> =
-            self.keys.into_iter().map(|key| key.bytes().to_vec()).collect();
-        keys.sort_unstable();
-        keys
-    }
-}
-
-/// The keys of a whole cluster.
-pub struct ClusterKeys {
-    pub merged: MergedKeys,
+/// The digests of a cluster, and some of its keys.
+#[derive(Debug)]
+pub(super) struct Census {
+    pub digests: Digests,
+    /// The keys from each node of `digests`, in (token, key) order.
+    listings: Vec<Vec<KeyListing>>,
     /// The members that did not respond.
     pub skipped: Vec<String>,
     /// True if keys were moving between nodes, so that any key may be missing.
     pub is_rebalancing: bool,
 }
 
+impl Census {
+    /// Takes the newest version of each listed key, in (token, key) order. It has an intent if any
+    /// version has.
+    pub fn take_keys(&mut self) -> Vec<KeyListing> {
+        let listings = std::mem::take(&mut self.listings);
+        let intents = listings.iter().flatten().filter(|listed| listed.has_intent);
+        let intents: Vec<Key> = intents.map(|listed| listed.key.clone()).collect();
+
+        let mut keys: Vec<KeyListing> = MergedScan::from_pages(listings).collect();
+        for key in intents {
+            if let Ok(index) = keys.binary_search_by(|listed| listed.key.cmp(&key)) {
+                keys[index].has_intent = true;
+            }
+        }
+        keys
+    }
+}
+
 impl LiveClient {
-    /// Lists the keys of all members, and starts again if the ring has changed meanwhile. Fails if
-    /// no node responds.
-    pub(super) fn list_cluster(&mut self) -> Result<ClusterKeys, Error> {
+    /// Lists all keys.
+    pub(super) fn list_cluster(&mut self) -> Result<Census, Error> {
+        self.census(|_, _| true)
+    }
+
+    /// Counts the keys that have a value. Also returns true if keys were moving.
+    pub(super) fn count_cluster(&mut self) -> Result<(KeyCounts, bool), Error> {
+        let mut census = self.census(|digests, range| digests.agreed_values(range).is_none())?;
+        let mut counts = KeyCounts::default();
+        let digests = &census.digests;
+        let agreed: Vec<_> =
+            (0..digests.ranges.len()).map(|it| digests.agreed_values(it)).collect();
+
+        for (node, listing) in digests.nodes.iter().zip(&census.listings) {
+            let Some(member) = self.routing.member(&node.node.name) else { continue };
+            let counted: u64 = node.held.keys().filter_map(|range| agreed[*range]).sum();
+            let listed = listing.iter().filter(|listed| listed.visible).count() as u64;
+            counts.copies.insert(member.id, counted + listed);
+        }
+
+        let keys = census.take_keys();
+        let listed = keys.iter().filter(|it| it.visible).map(|it| (it.key.token(), 1));
+        let ranges = census.digests.ranges.iter().zip(agreed);
+        let counted = ranges.filter_map(|(range, values)| Some((range.last, values?)));
+        for (token, values) in counted.chain(listed) {
+            counts.keys += values;
+            if let Some(primary) = self.routing.ring.owners(token).as_slice().first() {
+                *counts.primaries.entry(*primary).or_default() += values;
+            }
+        }
+        Ok((counts, census.is_rebalancing))
+    }
+
+    /// Gets the digests of all members, and lists the ranges that `is_wanted` accepts. Starts again
+    /// if the ring has changed meanwhile. Fails if no node responds.
+    pub(super) fn census(
+        &mut self,
+        is_wanted: impl Fn(&Digests, usize) -> bool,
+    ) -> Result<Census, Error> {
         let mut attempts = 0;
         loop {
             attempts += 1;
             let before = Arc::clone(&self.routing);
-            let (merged, listed) = self.list(&before.nodes())?;
+            let (digests, listings) = self.census_of(before.nodes(), &is_wanted)?;
 
             // A node that does not confirm its ring may have discarded keys, so it is skipped too.
             let mut skipped = before.names();
+            let listed: Vec<NodeAddr> = digests.nodes.iter().map(|it| it.node.clone()).collect();
             for (node, page) in self.pages::<RingPage>(&listed, "/ring")? {
-                let Some(ring) = page.as_ref().and_then(RoutingTable::read) else { continue };
+                let Some(page) = page.filter(|page| !page.members.is_empty()) else { continue };
                 skipped.retain(|name| *name != node.name);
-                if ring.epoch > self.routing.epoch {
+                if page.epoch > self.routing.epoch
+                    && let Some(ring) = RoutingTable::read(&page)
+                {
                     self.routing = Arc::new(ring);
                 }
             }
@@ -93,106 +116,105 @@ impl LiveClient {
             let is_outdated = self.routing.epoch != before.epoch;
             if !is_outdated || attempts == MAX_ATTEMPTS {
                 let is_rebalancing = is_outdated || before.change.is_some();
-                return Ok(ClusterKeys { merged, skipped, is_rebalancing });
+                return Ok(Census { digests, listings, skipped, is_rebalancing });
             }
         }
     }
 
-    /// Returns the keys that may have a value on the node called `name`.
-    pub(crate) fn keys_with_values(&mut self, name: &str) -> Result<BTreeSet<Key>, Error> {
-        let (merged, _) = self.list(&self.select(Some(name))?)?;
-        Ok(merged.keys.into_iter().chain(merged.with_intents).collect())
+    /// Returns the keys of one node, in (token, key) order.
+    pub(super) fn list_node(&mut self, node: &NodeAddr) -> Result<Vec<KeyListing>, Error> {
+        let (mut listings, failures) = self.list(vec![(node, vec![TokenRange::ALL])])?;
+        if failures.is_empty() { Ok(listings.remove(0)) } else { Err(self.all_silent(&failures)) }
     }
 
-    /// Lists the keys of `nodes`. Also returns the nodes whose listings are complete, and fails if
-    /// there are none.
-    ///
-    /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one
-    /// timeout.
-    pub(super) fn list(
+    /// Returns the digests of those `nodes` that respond, and their parts of the wanted ranges.
+    fn census_of(
         &mut self,
-        nodes: &[NodeAddr],
-    ) -> Result<(MergedKeys, Vec<NodeAddr>), Error> {
-        let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
-        let mut failures = Vec::new();
-
-        // The nodes with more pages, each with the key after which its next page begins. The first
-        // page needs no such cursor.
-        let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
-        while !cursors.is_empty() {
-            let requests = cursors.iter().map(|(node, cursor)| {
-                let mut path = format!("/keys?limit={PAGE_KEYS}");
-                if let Some(cursor) = cursor {
-                    path += &format!("&after={}", percent_encoded(cursor));
-                }
-                (*node, NodeRequest::new("GET", &path), self.timeout_for(node))
-            });
-            let responses = self.http.send_all(requests.collect());
-
-            let mut next_cursors = Vec::new();
-            for ((node, cursor), response) in cursors.into_iter().zip(responses) {
-                let response = match response {
-                    Ok(response) => response.into_success()?,
-                    Err(failure) => {
-                        failures.push((node, failure));
-                        continue;
-                    }
-                };
-                let page: KeysPage = response.parse()?;
-                let (listing, next) =
-                    page.into_listing().map_err(|problem| response.malformed(problem))?;
-                listings.entry(&node.name).or_default().extend(listing);
-
-                // A node that repeats its cursor would be read for ever.
-                if next.is_some() && next != cursor {
-                    next_cursors.push((node, next));
-                }
+        mut nodes: Vec<NodeAddr>,
+        is_wanted: impl Fn(&Digests, usize) -> bool,
+    ) -> Result<(Digests, Vec<Vec<KeyListing>>), Error> {
+        let mut failures = Failures::new();
+        loop {
+            let (digests, silent) = self.digests(&nodes)?;
+            failures.extend(silent);
+            if digests.nodes.is_empty() {
+                return Err(self.all_silent(&failures));
             }
-            cursors = next_cursors;
+
+            let (listings, silent) = self.list(share_out(&digests, &is_wanted))?;
+            if silent.is_empty() {
+                return Ok((digests, listings));
+            }
+            // Another node has to list the ranges of one that has just failed.
+            failures.extend(silent);
+            nodes.retain(|node| failures.iter().all(|(failed, _)| failed != node));
+        }
+    }
+
+    /// Lists some ranges of each node.
+    fn list(
+        &mut self,
+        shares: Vec<(&NodeAddr, Vec<TokenRange>)>,
+    ) -> Result<(Vec<Vec<KeyListing>>, Failures), Error> {
+        let mut listings = vec![Vec::new(); shares.len()];
+        let mut positions = Vec::new();
+        let mut inquiries = Vec::new();
+        for (position, (node, ranges)) in shares.into_iter().enumerate() {
+            if !ranges.is_empty() {
+                positions.push(position);
+                inquiries.push((node, Inquiry::Keys { ranges, after: None }));
+            }
         }
 
-        if self.http.is_interrupted() {
-            return Err(StorageError::Interrupted.into());
-        }
-        if failures.len() == nodes.len() {
-            let reasons: Vec<String> =
-                failures.iter().map(|(node, failure)| failure.describe(node)).collect();
-            return Err(unanswered(reasons.join(", "), &self.start_again("it")));
-        }
-        for (node, failure) in &failures {
-            self.observe(node, Some(failure));
-        }
-        let listed = nodes.iter().filter(|node| failures.iter().all(|(failed, _)| failed != node));
-        Ok((MergedKeys::new(listings), listed.cloned().collect()))
+        let failures = self.read_pages(inquiries, |index, inquiry, finding| {
+            let (Inquiry::Keys { after, .. }, Finding::Keys { keys, has_more }) =
+                (inquiry, finding)
+            else {
+                return Page::Invalid;
+            };
+            // The merge needs sorted input, and a node that repeats itself would be read for ever.
+            let order = after.iter().chain(keys.iter().map(|listed| &listed.key));
+            if !order.is_sorted_by(|one, next| one < next) || (has_more && keys.is_empty()) {
+                return Page::Invalid;
+            }
+            *after = keys.last().map(|listed| listed.key.clone());
+            listings[positions[index]].extend(keys);
+            if has_more { Page::HasNext } else { Page::Last }
+        })?;
+        Ok((listings, failures))
     }
 }
 
-/// The number of keys that one request asks for.
-const PAGE_KEYS: usize = 2_000;
-/// How often the cluster is listed at most. The first attempt may use an old ring, and the second
+/// Returns the ranges that each node of `digests` is to list.
+fn share_out(
+    digests: &Digests,
+    is_wanted: impl Fn(&Digests, usize) -> bool,
+) -> Vec<(&NodeAddr, Vec<TokenRange>)> {
+    let mut shares: Vec<_> = digests.nodes.iter().map(|it| (&it.node, Vec::new())).collect();
+    for (index, range) in digests.ranges.iter().enumerate() {
+        if !is_wanted(digests, index) {
+            continue;
+        }
+        let mut holders = digests.holders(index);
+        if digests.agreed_values(index).is_some() && !holders.is_empty() {
+            // A node sorts a whole shard for any range in it, so neighbours go to the same node.
+            holders = vec![holders[index * holders.len() / digests.ranges.len()]];
+        }
+        for holder in holders {
+            shares[holder].1.push(*range);
+        }
+    }
+    shares
+}
+
+/// Returns the keys that have a value, in byte order.
+pub(super) fn visible(keys: &[KeyListing]) -> Vec<Vec<u8>> {
+    // A short key holds its bytes, so sorting it follows no pointer.
+    let mut keys: Vec<Key> = keys.iter().filter(|it| it.visible).map(|it| it.key.clone()).collect();
+    keys.sort_unstable_by(|one, other| one.bytes().cmp(other.bytes()));
+    keys.iter().map(|key| key.bytes().to_vec()).collect()
+}
+
+/// How often the cluster is counted at most. The first attempt may use an old ring, and the second
 /// may meet the change of voters that follows a join.
 const MAX_ATTEMPTS: usize = 3;
-
-#[cfg(test)]
-mod tests {
-    use kvsim_core::types::{Time, Version};
-
-    use super::*;
-
-    #[test]
-    fn newest_version_decides_visibility() {
-        let listed = |key: &str, time, visible| {
-            let version = Version { time: Time(time), ..Version::ZERO };
-            KeyListing { key: Key::new(key).unwrap(), version, visible, has_intent: false }
-        };
-        // Either a or c lists its keys in the wrong order.
-        let merged = MergedKeys::new(BTreeMap::from([
-            ("a", vec![listed("kept", 1, true), listed("gone", 1, true)]),
-            ("b", vec![listed("gone", 2, false)]),
-            ("c", vec![listed("gone", 1, true), listed("kept", 1, true)]),
-        ]));
-        assert_eq!(merged.copies.get("a"), Some(&2));
-        assert_eq!(merged.copies.get("b"), Some(&0));
-        assert_eq!(merged.visible(), [b"kept".to_vec()]);
-    }
-}

@@ -8,7 +8,9 @@
 //! a server error. The client asks such nodes last.
 
 mod batch;
+pub(super) mod pace;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::http::HeaderName;
@@ -215,16 +217,29 @@ impl LiveClient {
         value: Option<&[u8]>,
         options: &RequestOptions,
     ) -> NodeRequest {
-        let replicas = usize::from(self.routing.replicas).min(self.routing.members.len());
-        if !options.level.unwrap_or_default().is_majority_of(replicas) {
-            self.has_weak_write.store(true, Ordering::Relaxed);
-        }
-
+        self.note_write_level(options);
         let path = self.write_path(key, options);
         match value {
             Some(value) => NodeRequest { body: value.to_vec(), ..NodeRequest::new("PUT", &path) },
             None => NodeRequest::new("DELETE", &path),
         }
+    }
+
+    fn note_write_level(&self, options: &RequestOptions) {
+        if !self.is_majority(options.level.unwrap_or_default()) {
+            self.has_weak_write.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns true if `level` needs more than half of a key's replicas.
+    pub(crate) fn is_majority(&self, level: Level) -> bool {
+        level.is_majority_of(usize::from(self.routing.replicas).min(self.routing.members.len()))
+    }
+
+    /// Returns the nodes that the report of a write lists as down.
+    fn unreachable(&self) -> Vec<(Arc<str>, Absence)> {
+        let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
+        silent.map(|node| (node.name.into(), Absence::Down)).collect()
     }
 
     /// Like [`LiveClient::key_path`], with the TTL of a write.
@@ -278,8 +293,7 @@ impl LiveClient {
     ) -> Result<WriteReport, Error> {
         let version = response.version()?;
         let Quorum { replicas, acks, needed } = self.quorum_info(key, response)?;
-        let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
-        let unreachable = silent.map(|node| (node.name.into(), Absence::Down)).collect();
+        let unreachable = self.unreachable();
         let existed = if is_delete { response.existed()? } else { true };
         let took = self.http.now().duration_since(started);
         Ok(WriteReport {

@@ -15,7 +15,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::store::{KeyListing, StoreCounters};
-use kvsim_core::types::{Epoch, Key, NodeId, Value};
+use kvsim_core::types::{Epoch, NodeId, Value};
 use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, OperationMetrics,
@@ -156,18 +156,18 @@ pub(crate) struct GossipMember {
 
 /// `GET /keys`: a part of a node's own table. Bytes that are not UTF-8 go into a field that ends in
 /// `_base64`.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 pub(crate) struct KeysPage {
     keys: Vec<ListedKey>,
     /// The key after which the next page begins. On the last page it is null (`Some(None)`). It is
     /// absent (`None`) only if `next_base64` is set.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_base64: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct ListedKey {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
@@ -177,7 +177,7 @@ struct ListedKey {
     /// True if the key has a value that has not expired.
     value: bool,
     /// True if the key has a transaction's pending write.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     intent: bool,
 }
 
@@ -186,14 +186,6 @@ impl ListedKey {
         let (key, key_base64) = text_or_base64(entry.key.bytes());
         let version = entry.version.to_string();
         ListedKey { key, key_base64, version, value: entry.visible, intent: entry.has_intent }
-    }
-
-    fn parse(self) -> Result<KeyListing, BadField> {
-        let bytes = bytes_of(self.key, self.key_base64).map_err(|_| BadField::invalid("key"))?;
-        let bytes = bytes.ok_or_else(|| BadField::missing("key"))?;
-        let key = Key::new(bytes).map_err(|_| BadField::invalid("key"))?;
-        let version = self.version.parse().map_err(|_| BadField::invalid("version"))?;
-        Ok(KeyListing { key, version, visible: self.value, has_intent: self.intent })
     }
 }
 
@@ -207,18 +199,6 @@ impl KeysPage {
         let next = if next_base64.is_some() { None } else { Some(next) };
         let keys = listing.iter().map(ListedKey::new).collect();
         KeysPage { keys, next, next_base64 }
-    }
-
-    /// Returns the keys and the next page's cursor.
-    pub(crate) fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
-        if self.next.is_none() && self.next_base64.is_none() {
-            return Err(BadField::missing("next"));
-        }
-
-        let next = bytes_of(self.next.flatten(), self.next_base64)
-            .map_err(|_| BadField::invalid("next"))?;
-        let listing = self.keys.into_iter().map(ListedKey::parse).collect::<Result<_, _>>()?;
-        Ok((listing, next))
     }
 }
 
@@ -236,6 +216,7 @@ pub(crate) struct WriteReply {
 
 /// The replicas that took part in a request for one key. They are in headers, since the body may be
 /// the value.
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Quorum {
     /// The replicas of the key, in preference order.
     pub replicas: Vec<Arc<str>>,
@@ -483,11 +464,6 @@ mod own_state {
     }
 
     const SERVING: &str = "serving";
-}
-
-/// Distinguishes a null field from a missing one.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<String>>, D::Error> {
-    Option::deserialize(deserializer).map(Some)
 }
 
 /// Reads flattened counters, and names an invalid one. serde reads them only after all other

@@ -34,8 +34,13 @@ impl LiveClient {
 
     /// Lists all keys, in O(keys). Returns `None` if that fails, or if keys are moving.
     fn settled_keys(&mut self) -> Option<StoredKeys> {
-        let listing = self.list_cluster().ok()?;
-        if listing.is_rebalancing { None } else { Some(self.stored_keys(listing.merged)) }
+        let mut census = self.list_cluster().ok().filter(|census| !census.is_rebalancing)?;
+        let values = census.take_keys().into_iter().filter(|listed| listed.visible);
+        // A `MoveTracker` reads only the keys.
+        Some(StoredKeys {
+            keys: values.map(|listed| listed.key).collect(),
+            ..StoredKeys::default()
+        })
     }
 
     /// Returns the status of the join of the member `name`. Only the leader that ran the join has
@@ -81,8 +86,9 @@ impl LiveClient {
         // Predict the moves from the baseline. If the prediction is off, for example because
         // clients wrote during the change, count again with the keys that are stored now.
         let mut tracker = MoveTracker::new(&before, &after, self.routing.replicas, &stored);
-        if let Some(current) = self.settled_keys()
-            && tracker.needs_recount(&pairs, current.copies.values().sum())
+        if let Ok((counts, false)) = self.count_cluster()
+            && tracker.needs_recount(&pairs, counts.copies.values().sum())
+            && let Some(current) = self.settled_keys()
         {
             // Assume that each new replica holds its keys, because the change would not have
             // completed otherwise. The listings cannot show it: each node is listed at another

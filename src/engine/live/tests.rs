@@ -1,12 +1,13 @@
 //! Routing, against fake nodes that give canned responses.
 
+mod bulk;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use kvsim_core::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
-use kvsim_sim::api::summary::REBALANCING_NOTE;
 use kvsim_sim::api::{Inspection, KeyAction, KeyRequest, RequestOptions};
 use serde_json::json;
 
@@ -33,6 +34,15 @@ impl Fake {
     }
 
     fn serve(listener: TcpListener, words: Box<Words>) -> Fake {
+        Fake::serve_bytes(listener, move |request, body| {
+            words(request, body).map(|(status, head, text)| (status, head, text.into_bytes()))
+        })
+    }
+
+    fn serve_bytes(
+        listener: TcpListener,
+        words: impl Fn(&str, &[u8]) -> Option<(u16, String, Vec<u8>)> + Send + 'static,
+    ) -> Fake {
         let address = listener.local_addr().unwrap().to_string();
         let asked = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&asked);
@@ -67,9 +77,9 @@ impl Fake {
                 let head = if head.contains("kvsim-cluster") { head } else { identity + &head };
                 let text = format!(
                     "HTTP/1.1 {status} x\r\n{head}content-length: {length}\r\n\
-                     connection: close\r\n\r\n{said}"
+                     connection: close\r\n\r\n"
                 );
-                let _ = stream.write_all(text.as_bytes());
+                let _ = stream.write_all(&[text.into_bytes(), said].concat());
             }
         });
         Fake { address, asked }
@@ -191,22 +201,6 @@ fn get(client: &mut LiveClient, key: &[u8]) -> Result<String, Error> {
 }
 
 #[test]
-fn batch_repeats_no_unanswered_write() {
-    let (mut client, _a, _b) = pair(|_| None);
-    let keys = [key_of(&client, "b"), key_of(&client, "a")];
-    let mut send = |action: KeyAction| {
-        let request = |key| KeyRequest::new(key, action.clone(), &RequestOptions::default());
-        let batch = [request(&keys[0]).unwrap(), request(&keys[1]).unwrap()];
-        let mut replies = client.request_batch(&batch);
-        assert!(replies.remove(1).unwrap().result.is_ok());
-        replies.remove(0)
-    };
-    assert!(send(KeyAction::Get).is_none());
-    let put = send(KeyAction::Put(b"v"[..].into()));
-    assert!(put.unwrap().result.unwrap_err().is_indeterminate());
-}
-
-#[test]
 fn request_goes_to_primary_with_options() {
     let (mut client, a, b) = pair(|_| ok(&["b", "a"], "from b"));
     let key = key_of(&client, "b");
@@ -294,31 +288,6 @@ fn malformed_response_names_node_and_field() {
             "{text}"
         );
     }
-}
-
-/// A transaction has renamed "old" to "new", and has committed. The listing still describes the
-/// values before it.
-#[test]
-fn scan_reads_the_keys_with_intents() {
-    let (listener, address) = Fake::listen();
-    let page = ring(3, &[("a", &address)]);
-    let keys = json!({ "next": null, "keys": [
-        { "key": "old", "version": "1.1.0", "value": true, "intent": true },
-        { "key": "new", "version": "1.1.0", "value": false, "intent": true },
-        { "key": "plain", "version": "1.1.0", "value": true },
-    ] });
-    let words = move |request: &str, _: &[u8]| match request.split('?').next()? {
-        "GET /keys" => Some((200, String::new(), keys.to_string())),
-        "GET /kv/old" => {
-            ok(&["a"], &refusal(None, "key not found")).map(|(_, head, body)| (404, head, body))
-        }
-        "GET /kv/new" => ok(&["a"], "value"),
-        _ => page_for(request, &page),
-    };
-
-    let node = Fake::serve(listener, Box::new(words));
-    assert_eq!(client(&[&node.address]).scan().unwrap().found, [&b"new"[..], b"plain"]);
-    assert_eq!(node.asked("GET /kv").len(), 2);
 }
 
 #[test]
@@ -460,115 +429,6 @@ fn unjoined_peer_is_refused() {
     let error = connect(&[&fake.address]).unwrap_err();
     assert!(error.code() == "KV-E145", "{error}");
     assert!(error.to_string().contains("no reachable node has joined a ring"), "{error}");
-}
-
-#[test]
-fn key_list_merges_pages_by_newest_version() {
-    let listing = |request: &str| {
-        let told = |key: &str, version: &str, value: bool| {
-            json!({
-                "key": key,
-                "version": version,
-                "value": value,
-            })
-        };
-        let page = match request {
-            "GET /keys?limit=2000" => {
-                json!({
-                    "keys": [told("gone", "1.1.0", true), told("kept", "1.1.0", true)],
-                    "next_base64": "/w==",
-                })
-            }
-            "GET /keys?limit=2000&after=%FF" => {
-                json!({
-                    "keys": [{ "key_base64": "//8=", "version": "1.1.0", "value": true }],
-                    "next": null,
-                })
-            }
-            _ => return None,
-        };
-        Some((200, String::new(), page.to_string()))
-    };
-
-    let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
-    let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
-    let pages = move |request: &str| match request {
-        "GET /ring" | "GET /status" => page_for(request, &page),
-        _ => None,
-    };
-    let of_a = pages.clone();
-    let newer =
-        json!({ "keys": [{ "key": "gone", "version": "2.1.0", "value": false }], "next": null })
-            .to_string();
-    let a = Fake::serve(a, Box::new(move |request, _| of_a(request).or_else(|| listing(request))));
-    let b = Fake::serve(
-        b,
-        Box::new(move |request, _| {
-            pages(request).or_else(|| Some((200, String::new(), newer.clone())))
-        }),
-    );
-    let mut client = client(&[&a.address, &b.address]);
-
-    assert_eq!(client.scan().unwrap().found, [b"kept".to_vec(), b"\xff\xff".to_vec()]);
-    assert_eq!(client.keys_on("a").unwrap().len(), 3);
-    assert_eq!(client.keys_on("c").unwrap_err().code(), "KV-E133");
-}
-
-/// Serves nodes `a` and `b`, which each hold the key of their own name. `ring_page` gets both
-/// nodes, and the number of listings that `a` has served so far.
-fn moving_pair(
-    ring_page: impl Fn(&[(&str, &str)], u64) -> String + Clone + Send + 'static,
-) -> LiveClient {
-    let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
-    let listings = Arc::new(Mutex::new(0));
-    for (name, listener) in [("a", a), ("b", b)] {
-        let (a_at, b_at) = (a_at.clone(), b_at.clone());
-        let (ring_page, listings) = (ring_page.clone(), Arc::clone(&listings));
-        let respond = move |request: &str, _: &[u8]| {
-            let mut listings = listings.lock().unwrap();
-            if !request.starts_with("GET /keys") {
-                return page_for(request, &ring_page(&[("a", &a_at), ("b", &b_at)], *listings));
-            }
-            if name == "a" {
-                *listings += 1;
-            }
-            let key = json!({ "key": name, "version": "1.1.0", "value": true });
-            Some((200, String::new(), json!({ "keys": [key], "next": null }).to_string()))
-        };
-        Fake::serve(listener, Box::new(respond));
-    }
-    client(&[&a_at])
-}
-
-#[test]
-fn scan_starts_again_after_join() {
-    let mut client = moving_pair(|nodes, listings| match listings {
-        0 => ring(1, &nodes[..1]),
-        _ => ring(6, nodes),
-    });
-    let scanned = client.scan().unwrap();
-    assert_eq!(scanned.found, [b"a", b"b"]);
-    assert!(!scanned.is_rebalancing);
-}
-
-#[test]
-fn scan_reports_moving_keys() {
-    let copying = r#""ring_change":"copying""#;
-    let stuck = moving_pair(|nodes, _| ring(3, nodes).replace(r#""ring_change":null"#, copying));
-    let restless = moving_pair(|nodes, listings| ring(listings, nodes));
-
-    for mut client in [stuck, restless] {
-        assert!(client.scan().unwrap().is_rebalancing);
-        assert!(client.baseline().is_none());
-        client.stats_report().unwrap();
-        assert_eq!(client.take_notes(), [REBALANCING_NOTE]);
-    }
-}
-
-#[test]
-fn scan_skips_member_without_address() {
-    let mut client = moving_pair(|nodes, _| ring(3, &[nodes[0], ("b", "")]));
-    assert_eq!(client.scan().unwrap().skipped, ["b"]);
 }
 
 #[test]
@@ -719,29 +579,4 @@ fn client_that_gives_up_closes_its_connection() {
         assert!(client.send(&contact("x", &address), request, timeout).is_err());
         node.join().unwrap().expect("the connection ends");
     }
-}
-
-#[test]
-fn huge_operation_counts_saturate() {
-    let ((a, a_address), (b, b_address)) = (Fake::listen(), Fake::listen());
-    let mut status = status();
-    status["operations"] = json!({ "ok": u64::MAX, "failed": u64::MAX, "indeterminate": u64::MAX });
-    status["in_flight"] = json!(u64::MAX);
-    for listener in [a, b] {
-        let ring = ring(3, &[("a", &a_address), ("b", &b_address)]);
-        let status = status.to_string();
-        let respond = move |request: &str, _: &[u8]| {
-            let page = match request {
-                "GET /ring" => &ring,
-                "GET /status" => &status,
-                _ => r#"{"keys": [], "next": null}"#,
-            };
-            Some((200, String::new(), page.to_owned()))
-        };
-        Fake::serve(listener, Box::new(respond));
-    }
-
-    let stats = client(&[&a_address, &b_address]).stats_report().unwrap();
-
-    assert_eq!(stats.operations.ok, u64::MAX);
 }

@@ -212,6 +212,11 @@ impl Client for ValkeyClient {
         if had_map && is_unsent { self.call(request) } else { Err(error) }
     }
 
+    /// Batches are small because Ctrl-C must wait for one, and its keys may be sent one by one.
+    fn max_batch(&self) -> usize {
+        250
+    }
+
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
         batch::call(self, requests)
     }

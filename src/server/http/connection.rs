@@ -34,6 +34,7 @@ use super::{
     HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity,
     request, routes,
 };
+use crate::engine::live::bulk;
 use crate::engine::live::transaction::MAX_TRANSACTION_BODY;
 use crate::server::service::ClientConnection;
 
@@ -290,7 +291,7 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
 }
 
 /// Runs a request's handler within the memory budget, which covers its body and the response to a
-/// GET.
+/// read.
 async fn call_within_memory(
     server: &HttpServer,
     request: Request<Incoming>,
@@ -301,6 +302,8 @@ async fn call_within_memory(
         (&server.peer_memory, MAX_PEER_BODY)
     } else if path == "/txn" {
         (&server.client_memory, MAX_TRANSACTION_BODY)
+    } else if path.starts_with("/bulk/") {
+        (&server.client_memory, bulk::MAX_BODY)
     } else {
         (&server.client_memory, server.limits.max_value)
     };
@@ -313,7 +316,8 @@ async fn call_within_memory(
     let reserved = if body_length > SMALL_BODY { body_length } else { 0 };
     let Some(_body_permit) = memory.reserve(reserved) else { return Ok(out_of_memory()) };
 
-    let is_read = request.method() == Method::GET;
+    let is_read =
+        request.method() == Method::GET || [bulk::READ_PATH, bulk::INQUIRY_PATH].contains(&path);
     let response = server.router.clone().call(request).await?;
 
     // Reserve memory for a large response. Only a read can still be refused now, because it has

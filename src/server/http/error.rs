@@ -104,7 +104,7 @@ impl HttpError {
         [head.into_bytes(), body].concat()
     }
 
-    fn body(&self) -> Vec<u8> {
+    pub fn body(&self) -> Vec<u8> {
         json::line(&encode(&ErrorReply::new(&self.error)))
     }
 

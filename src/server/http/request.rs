@@ -150,7 +150,7 @@ impl Parameters {
 
 const VALID_TIMEOUTS: &str = "a positive duration of at most `1h`, such as `10ms` or `5s`";
 /// The longest timeout, the same as for the flag.
-const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
+pub const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The maximum number of keys per page.
 const MAX_KEYS: usize = 10_000;
 

@@ -19,10 +19,11 @@ use serde::Serialize;
 use super::counters::HttpCounters;
 use super::error::HttpError;
 use super::request::{self, Parameters};
-use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
+use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, bulk, ui};
 use crate::command::Hints;
 use crate::command::escape;
 use crate::command::render::json;
+use crate::engine::live::bulk::{INQUIRY_PATH, READ_PATH, WRITE_PATH};
 use crate::engine::live::messages::{
     Decision, EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, decode, encode,
 };
@@ -74,6 +75,9 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/members/{label}/remove", post(remove))
         .route("/txn", post(transaction))
         .route("/keys", get(keys))
+        .route(READ_PATH, post(batch))
+        .route(WRITE_PATH, post(batch))
+        .route(INQUIRY_PATH, post(inquiry))
         .route("/repair", post(repair))
         .route("/clear", post(clear))
         .route("/init", post(init))
@@ -213,6 +217,19 @@ async fn delete_key<S: Service>(
     let report = run(&app, request, query.timeout, client, &headers).await?.into_written();
     let existed = report.existed;
     Ok(write_response(report, None, Some(existed)))
+}
+
+async fn batch<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    body: Body,
+) -> Result<Vec<u8>, HttpError> {
+    bulk::run_batch(&app.service, &app.limits, client.0, uri, body).await
+}
+
+async fn inquiry<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Vec<u8>, HttpError> {
+    bulk::inquire(&app.service, &app.limits, uri, body).await
 }
 
 /// Runs a request. The hint of an error depends on who has sent it, and on the kind of write.

@@ -1,5 +1,6 @@
 //! Tests the HTTP server with hand-written requests over loopback sockets.
 
+mod bulk;
 mod fake;
 mod hostile;
 #[path = "../../core/types/testing.rs"]

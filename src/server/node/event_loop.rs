@@ -7,6 +7,7 @@
 
 mod changes;
 mod events;
+mod inquiries;
 mod operations;
 mod status;
 
@@ -22,7 +23,7 @@ use self::changes::PendingChanges;
 pub use self::changes::{RpcReply, no_leader};
 use self::events::LoggedState;
 use self::operations::PendingOperations;
-pub use self::operations::QueuedRequest;
+pub use self::operations::QueuedRequests;
 
 use kvsim_core::error::outcome::NodeFacts;
 use kvsim_core::node::{Node, NodeEvent, NodeOutput, Now, RestoreWait};
@@ -47,8 +48,8 @@ use crate::server::service::ClientConnection;
 pub enum NodeInput {
     /// Messages from peers.
     Frames(Vec<Frame>, OwnedSemaphorePermit),
-    /// A client's request.
-    Request(QueuedRequest, OwnedSemaphorePermit),
+    /// A client's request, or its batch.
+    Requests(QueuedRequests, OwnedSemaphorePermit),
     /// A rare task, such as a status page or an RPC.
     Run(Box<dyn FnOnce(&mut NodeLoop) + Send>),
     /// A request to found or join a cluster. Only an undecided process acts on it.
@@ -296,7 +297,7 @@ impl NodeLoop {
                     }
                 }
             }
-            NodeInput::Request(request, _permit) => self.on_request(request),
+            NodeInput::Requests(requests, _permit) => self.on_requests(requests),
             NodeInput::Run(task) => task(self),
             // A node never changes its cluster.
             NodeInput::Decide(queued) => _ = queued.reply.send(Ok(())),

@@ -14,9 +14,10 @@ use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpR
 use tokio::sync::{oneshot, watch};
 
 use super::empty_node::EmptyNode;
-use super::event_loop::{NodeInput, NodeLoop, QueuedDecision, QueuedRequest, RpcReply, no_leader};
+use super::event_loop::{NodeInput, NodeLoop, QueuedDecision, QueuedRequests, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
+use crate::engine::live::bulk::{Finding, Inquiry};
 use crate::engine::live::connecting::never_connected;
 use crate::engine::live::messages::{
     Decision, MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
@@ -90,6 +91,30 @@ impl NodeHandle {
     ) -> Result<T, Error> {
         let result = self.queue(|node, reply| _ = reply.send(read(node)))?;
         result.await.map_err(|_| OVERLOADED)
+    }
+
+    /// Queues `requests` as one input, and returns their future results.
+    fn start(
+        &self,
+        requests: Vec<KeyRequest>,
+        timeout: Option<Duration>,
+        client: ClientConnection,
+    ) -> Result<Vec<impl Future<Output = Result<OpReport, Error>> + use<>>, Error> {
+        self.running()?;
+        let bytes = requests.iter().map(KeyRequest::size).sum();
+        let permit = self.budget.reserve(bytes).ok_or(OVERLOADED)?;
+
+        let mut results = Vec::with_capacity(requests.len());
+        let with_reply = |request: KeyRequest| {
+            let (reply, outcome) = oneshot::channel();
+            let is_write = request.action.is_write();
+            results.push(async move { outcome.await.unwrap_or_else(|_| Err(abandoned(is_write))) });
+            (request, reply)
+        };
+        let requests = requests.into_iter().map(with_reply).collect();
+        let queued = QueuedRequests { requests, timeout, client };
+        self.inputs.try_send(NodeInput::Requests(queued, permit)).map_err(|_| OVERLOADED)?;
+        Ok(results)
     }
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
@@ -175,6 +200,16 @@ impl NodeHandle {
     }
 }
 
+/// Returns the error of a request that the event loop has left unanswered when it exited. Its
+/// outcome is unknown.
+fn abandoned(is_write: bool) -> Error {
+    if is_write {
+        Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }
+    } else {
+        Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }
+    }
+}
+
 /// Returns the error of an RPC that was forwarded to the leader at `address`.
 fn forwarding_error(error: RpcError, address: &str) -> Error {
     let why = format!("{address} did not respond ({error})");
@@ -208,22 +243,27 @@ impl Service for NodeHandle {
         timeout: Option<Duration>,
         client: ClientConnection,
     ) -> Result<OpReport, Error> {
-        self.running()?;
+        self.start(vec![request], timeout, client)?.remove(0).await
+    }
 
-        let is_read = !request.action.is_write();
-        let permit = self.budget.reserve(request.size()).ok_or(OVERLOADED)?;
-        let (reply, outcome) = oneshot::channel();
-        let queued = QueuedRequest { request, timeout, client, reply };
-        self.inputs.try_send(NodeInput::Request(queued, permit)).map_err(|_| OVERLOADED)?;
-
-        match outcome.await {
-            Ok(result) => result,
-            // The event loop exited without responding, so the outcome is unknown.
-            Err(_) if is_read => {
-                Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() })
-            }
-            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }),
+    async fn requests(
+        &self,
+        requests: Vec<KeyRequest>,
+        timeout: Duration,
+        client: ClientConnection,
+    ) -> Result<Vec<Result<OpReport, Error>>, Error> {
+        // The last result tends to come last, so in this order the task is seldom woken.
+        let mut results = Vec::with_capacity(requests.len());
+        for result in self.start(requests, Some(timeout), client)?.into_iter().rev() {
+            results.push(result.await);
         }
+        results.reverse();
+        Ok(results)
+    }
+
+    async fn inquire(&self, inquiry: Inquiry) -> Result<Finding, Error> {
+        self.running()?;
+        self.inspect(move |node| node.inquire(inquiry)).await
     }
 
     async fn status(&self) -> Result<StatusPage, Error> {

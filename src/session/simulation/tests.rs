@@ -266,7 +266,7 @@ fn stopped_request_answers_for_its_command() {
         ("exists a", "exists", "true\nRead from"),
         ("get a -q", "get", "1\n\n"),
         ("mget a b", "get", "`get a`, a request of the stopped command, has ended:\n1\n"),
-        ("dump -", "get", "`get a`, a request of the stopped command, has ended:\n1\n"),
+        ("dump - --via node1", "get", "`get a`, a request of the stopped command, has ended:\n1\n"),
         ("fill 1", "put", "`put key1`, a request of the stopped command, has ended:\n"),
     ] {
         let mut world = World::new();

@@ -28,6 +28,18 @@ pub struct StoredKeys {
     pub copies: BTreeMap<NodeId, u64>,
 }
 
+/// The numbers of keys with a visible value on the nodes that are up.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct KeyCounts {
+    /// The distinct keys.
+    pub keys: u64,
+    /// Those keys by their primary.
+    pub primaries: BTreeMap<NodeId, u64>,
+    /// The copies on each node.
+    pub copies: BTreeMap<NodeId, u64>,
+}
+
 impl StatsReport {
     /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
     pub fn new(
@@ -36,18 +48,31 @@ impl StatsReport {
         ring: &Ring,
         operations: OperationCounts,
     ) -> StatsReport {
-        let key_count = stored.keys.len() as u64;
-        let primaries_by_node = copies_by_node(&stored.keys, ring, 1);
+        let counts = KeyCounts {
+            keys: stored.keys.len() as u64,
+            primaries: copies_by_node(&stored.keys, ring, 1),
+            copies: stored.copies.clone(),
+        };
+        StatsReport::from_counts(nodes, &counts, ring, operations)
+    }
 
+    /// Like [`StatsReport::new`], for keys that are counted already.
+    #[doc(hidden)]
+    pub fn from_counts(
+        nodes: impl Iterator<Item = (NodeId, NodeReport)>,
+        counts: &KeyCounts,
+        ring: &Ring,
+        operations: OperationCounts,
+    ) -> StatsReport {
         let mut down_ids = Vec::new();
         let mut reports = Vec::new();
         for (id, node) in nodes {
             if node.state == NodeState::Down {
                 down_ids.push(id);
             }
-            let keys = stored.copies.get(&id).copied().unwrap_or(0);
-            let primaries = primaries_by_node.get(&id).copied().unwrap_or(0);
-            let share = primaries as f64 / key_count.max(1) as f64;
+            let keys = counts.copies.get(&id).copied().unwrap_or(0);
+            let primaries = counts.primaries.get(&id).copied().unwrap_or(0);
+            let share = primaries as f64 / counts.keys.max(1) as f64;
             reports.push(NodeReport { keys, primaries, share, ..node });
         }
         let mut nodes = reports;
@@ -71,7 +96,7 @@ impl StatsReport {
 
         let copies = nodes.iter().map(|node| node.keys).sum();
         StatsReport {
-            keys: key_count,
+            keys: counts.keys,
             is_partial,
             copies,
             nodes,

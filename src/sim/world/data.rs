@@ -202,7 +202,7 @@ impl World {
         let mut copies = 0;
         store.list_unsorted(range, self.now, &select, |mut listing| {
             hide_cleared(&mut listing, &self.topology);
-            let KeyListing { key, version, visible: is_visible, has_intent } = listing;
+            let KeyListing { key, version, visible: is_visible, has_intent, .. } = listing;
             if is_visible {
                 copies += 1;
             }

@@ -211,7 +211,8 @@ fn stopped_fill_admits_later_keys() {
 
 #[test]
 fn stopped_mput_sends_no_more_keys() {
-    let printed = stop_at_key1("mput SERVED 1 key1 1 last 1").printed;
+    // A key that comes again begins the next batch.
+    let printed = stop_at_key1("mput SERVED 1 key1 1 key1 2").printed;
     assert!(printed.contains("the request was not sent"), "{printed}");
 }
 

@@ -8,7 +8,7 @@ use super::parsed::ParsedFile;
 use super::{Load, stopped_early};
 use crate::command::bulk::KEYS_PER_REPORT;
 use crate::command::bulk::input::Pair;
-use crate::command::bulk::reads::read_keys;
+use crate::command::bulk::reads::KeyReader;
 use crate::command::bulk::window::MAX_BYTES;
 use crate::command::numbers::grouped;
 use crate::command::response::{Milestone, ProgressFn};
@@ -21,19 +21,23 @@ type Stored = Option<(Value, bool)>;
 pub(super) fn check(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
-    spool: &ParsedFile,
+    file: &ParsedFile,
     progress: ProgressFn<'_>,
 ) -> Result<(), CommandError> {
-    let total = spool.keys();
+    // The level of `load` is that of its puts, and Valkey reads at no level above one.
+    let level = load.options.level.filter(|level| *level == Level::One);
+    let mut reader = KeyReader::new(&RequestOptions { level, ..load.options.clone() });
+
+    let total = file.keys();
     let spool_error = |error| load.spool_error(&error, 0);
-    let mut rows = spool.last_rows().map_err(spool_error)?;
+    let mut rows = file.last_rows();
     let mut done = 0;
     let mut conflicts = 0;
     let mut first = None;
 
     while done < total {
         let chunk = next_chunk(&mut rows).map_err(spool_error)?;
-        read_chunk(load, backend, &chunk, |pair, stored| {
+        read_chunk(load, backend, &mut reader, &chunk, |pair, stored| {
             let Some(difference) = difference(pair, stored) else { return };
             conflicts += 1;
             first.get_or_insert_with(|| (pair.line, escape::abbreviated(&pair.key), difference));
@@ -74,6 +78,7 @@ fn next_chunk<E>(rows: &mut impl Iterator<Item = Result<Pair, E>>) -> Result<Vec
 fn read_chunk(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
+    reader: &mut KeyReader,
     chunk: &[Pair],
     mut compare: impl FnMut(&Pair, Stored),
 ) -> Result<(), CommandError> {
@@ -85,14 +90,11 @@ fn read_chunk(
         load.refuse_row(pair.line, "", cause.context(format!("cannot read the key '{key}'")))
     };
 
-    // The level of `load` is that of its puts, and Valkey reads at no level above one.
-    let level = load.options.level.filter(|level| *level == Level::One);
-
     // Gets would take virtual time, so the simulator looks into its nodes.
     if let Some(cluster) = backend.simulator() {
         for pair in chunk {
             let key = Key::new(&pair.key).expect("the limits have been checked");
-            let Some(stored) = cluster.inspect().newest_value(&key, level) else {
+            let Some(stored) = cluster.inspect().newest_value(&key, reader.level()) else {
                 let cause = Diagnostic::new(ErrorCode::Unavailable, "too few replicas can answer")
                     .hint("see `nodes`, or add `--overwrite` to write without reading");
                 return Err(unreadable(pair, cause));
@@ -103,9 +105,8 @@ fn read_chunk(
     }
 
     let keys: Vec<Vec<u8>> = chunk.iter().map(|pair| pair.key.clone()).collect();
-    let options = RequestOptions { level, ..load.options.clone() };
     let mut done = 0;
-    let result = read_keys(backend, &keys, &options, &mut |_| {}, |read| {
+    let result = reader.read(backend, &keys, |read| {
         compare(&chunk[done], read.value.map(|value| (value, read.ttl.is_some())));
         done += 1;
         Ok(())

@@ -160,9 +160,9 @@ impl ParsedFile {
     }
 
     /// Returns the last row of each key, in the order of the file.
-    pub(super) fn last_rows(&self) -> io::Result<impl Iterator<Item = io::Result<Pair>>> {
+    pub(super) fn last_rows(&self) -> impl Iterator<Item = io::Result<Pair>> {
         let rows = self.rows.iter().zip(&self.is_superseded);
-        Ok(rows.filter(|(row, is_superseded)| row.is_err() || !**is_superseded).map(|(row, _)| row))
+        rows.filter(|(row, is_superseded)| row.is_err() || !**is_superseded).map(|(row, _)| row)
     }
 
     /// Returns the reason why a cluster cannot load the file, if there is one. A simulated cluster

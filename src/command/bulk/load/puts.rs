@@ -14,12 +14,12 @@ use crate::command::response::{Milestone, ProgressFn};
 /// Rows between progress reports.
 const ROWS_PER_REPORT: u64 = 500;
 
-/// Puts the last row of each key. Stops at the first that fails, so that "n keys" always means
-/// the first n.
+/// Puts the last row of each key. Stops at the first that fails, so that
+/// "n keys" always means the first n.
 pub(super) fn put_all(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
-    spool: &ParsedFile,
+    file: &ParsedFile,
     progress: ProgressFn<'_>,
 ) -> Result<PutWindow, CommandError> {
     let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
@@ -30,12 +30,11 @@ pub(super) fn put_all(
         cause,
     };
 
-    let total = spool.keys();
+    let total = file.keys();
     let mut puts = PutWindow::default();
-    let mut last_line = 0;
     let mut next_report = ROWS_PER_REPORT;
     let mut spool_error = None;
-    for row in spool.last_rows().map_err(|error| load.spool_error(&error, 0))? {
+    for row in file.last_rows() {
         let Pair { line, key, value, ttl } = match row {
             Ok(_) if backend.must_stop() => break,
             Ok(pair) => pair,
@@ -47,7 +46,6 @@ pub(super) fn put_all(
         let options = RequestOptions { ttl: ttl.map(Into::into), ..load.options.clone() };
         puts.put(backend, line, &key, &value, &options)
             .map_err(|failed| put_error(failed, puts.acknowledged))?;
-        last_line = line;
 
         if puts.acknowledged >= next_report {
             next_report += ROWS_PER_REPORT;
@@ -62,7 +60,7 @@ pub(super) fn put_all(
         (None, keys) if keys == total => Ok(puts),
         (None, 0) => Err(stopped_early()),
         (None, keys) => {
-            let detail = format!(" after line {last_line} ({})", keys_loaded(keys));
+            let detail = format!(" after line {} ({})", puts.last_number, keys_loaded(keys));
             Err(CommandError::stopped("load", detail))
         }
     }

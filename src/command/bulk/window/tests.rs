@@ -4,7 +4,10 @@ use super::*;
 
 /// A backend that records the size of each batch.
 #[derive(Default)]
-struct BatchSizes(Vec<usize>);
+struct BatchSizes {
+    sizes: Vec<usize>,
+    is_stopped: bool,
+}
 
 impl Backend for BatchSizes {
     fn call(&mut self, _: KeyRequest) -> Result<OpReport, Error> {
@@ -15,12 +18,16 @@ impl Backend for BatchSizes {
         panic!("puts need no scan")
     }
 
+    fn must_stop(&mut self) -> bool {
+        self.is_stopped
+    }
+
     fn max_batch(&mut self) -> usize {
         3
     }
 
     fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
-        self.0.push(requests.len());
+        self.sizes.push(requests.len());
         requests.iter().map(|_| Ok(OpReport::Written(WriteReport::default()))).collect()
     }
 }
@@ -36,7 +43,7 @@ fn batch_sizes(keys: &str, value_bytes: usize) -> Vec<usize> {
         assert!(puts.put(&mut backend, number, &[key], &value, &RequestOptions::default()).is_ok());
     }
     assert!(puts.finish(&mut backend).is_ok());
-    backend.0
+    backend.sizes
 }
 
 #[test]

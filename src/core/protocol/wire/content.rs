@@ -102,7 +102,7 @@ fn is_valid_request(request: &Request) -> bool {
 }
 
 /// Returns `true` if the ranges are ascending and disjoint.
-fn are_valid_ranges(ranges: &[TokenRange]) -> bool {
+pub fn are_valid_ranges(ranges: &[TokenRange]) -> bool {
     ranges.iter().all(|range| range.first <= range.last)
         && ranges.is_sorted_by(|one, next| one.last < next.first)
 }

@@ -128,26 +128,6 @@ fn stages_have_their_names() {
 }
 
 #[test]
-fn key_listing_drops_nothing_silently() {
-    for (page, field) in [
-        (json!({ "keys": [] }), "next"),
-        (json!({ "keys": [], "next_base64": "?" }), "next"),
-        (json!({ "keys": [{ "version": "1.1.0", "value": true }], "next": null }), "key"),
-        (
-            json!({ "keys": [{ "key": "a", "version": "1", "value": true }], "next": null }),
-            "version",
-        ),
-        (json!({ "keys": [{ "key": "a", "version": "1.1.0" }], "next": null }), "value"),
-    ] {
-        let problem = decode(page.to_string().as_bytes())
-            .and_then(KeysPage::into_listing)
-            .unwrap_err()
-            .to_string();
-        assert!(problem.contains(&format!("field `{field}`")), "{page}: {problem}");
-    }
-}
-
-#[test]
 fn parts_of_an_error_survive_the_network() {
     let error = Diagnostic::new(ErrorCode::NoLeader, "a is down; b is down");
     let with_semicolon = error.clone().unchanged().hint("heal; restart a");

@@ -17,6 +17,7 @@ use tokio::sync::{oneshot, watch};
 use super::super::counters::HostileKind;
 use super::super::*;
 use crate::engine::live::Identity;
+use crate::engine::live::bulk::{Finding, Inquiry};
 use crate::engine::live::messages::{
     ClearReply, Decision, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage,
     tests as samples,
@@ -167,6 +168,24 @@ impl Service for Fake {
         }))
     }
 
+    async fn requests(
+        &self,
+        requests: Vec<KeyRequest>,
+        timeout: Duration,
+        client: ClientConnection,
+    ) -> Result<Vec<Result<OpReport, Error>>, Error> {
+        let mut results = Vec::new();
+        for request in requests {
+            results.push(self.request(request, Some(timeout), client.clone()).await);
+        }
+        Ok(results)
+    }
+
+    async fn inquire(&self, _: Inquiry) -> Result<Finding, Error> {
+        self.note("inquiry".to_owned());
+        Ok(Finding::Entries(None))
+    }
+
     async fn status(&self) -> Result<StatusPage, Error> {
         Ok(serde_json::from_value(samples::status()).unwrap())
     }
@@ -208,6 +227,7 @@ impl Service for Fake {
             version: read.1,
             visible: true,
             has_intent: false,
+            has_ttl: false,
         };
         let page = rest.by_ref().take(limit).map(listed).collect();
         Ok((page, rest.next().is_some()))

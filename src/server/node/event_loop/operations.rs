@@ -1,14 +1,14 @@
 //! Runs client requests as [`Node`](kvsim_core::node::Node) operations, and responds when they
 //! finish.
 //!
-//! [`NodeLoop::on_request`] starts an operation. The node later outputs its result, either as an
+//! [`NodeLoop::on_requests`] starts operations. The node later outputs each result, either as an
 //! *answer* ([`NodeLoop::on_answer`]) or as a transaction's *conclusion*
 //! ([`NodeLoop::on_conclusion`]).
 
 use std::collections::BTreeMap;
 
 use kvsim_core::error::outcome::{self, NodeFacts, ReadOrWrite};
-use kvsim_core::node::{ClientAnswer, ClientRequest, NodeOutage};
+use kvsim_core::node::{ClientAnswer, ClientRequest, NodeOutage, Now};
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::protocol::transaction::Conclusion;
@@ -23,13 +23,12 @@ use tokio::sync::oneshot;
 use super::NodeLoop;
 use crate::server::service::ClientConnection;
 
-/// A client's request, on its way to the event loop.
-pub struct QueuedRequest {
-    pub request: KeyRequest,
+/// The operations of one HTTP request, on their way to the event loop.
+pub struct QueuedRequests {
+    pub requests: Vec<(KeyRequest, ReplySender)>,
     /// The timeout, if the client has given one.
     pub timeout: Option<Duration>,
     pub client: ClientConnection,
-    pub reply: ReplySender,
 }
 
 type ReplySender = oneshot::Sender<Result<OpReport, Error>>;
@@ -57,10 +56,8 @@ struct RunningOperation {
 }
 
 impl NodeLoop {
-    /// Passes a client's request to the node, unless it has to be refused.
-    pub fn on_request(&mut self, queued: QueuedRequest) {
-        let QueuedRequest { request, timeout, client, reply } = queued;
-
+    /// Passes a client's requests to the node, unless they have to be refused.
+    pub fn on_requests(&mut self, QueuedRequests { requests, timeout, client }: QueuedRequests) {
         // This process may pause at any point. Meanwhile the client may give up on its put, close
         // the connection, and write the key again through another node. The old put must not
         // overwrite the new one, so read the clock first and check the connection second:
@@ -69,18 +66,25 @@ impl NodeLoop {
         // - Otherwise `now` is from before the client gave up. So the put's version is older than
         //   the new write, and its deadline is at most one timeout after the client gave up.
         let now = self.now();
-        if request.action.is_write()
-            && let Err(error) = client.check_open()
-        {
-            _ = reply.send(Err(error));
-            return;
-        }
+        let has_write = requests.iter().any(|(request, _)| request.action.is_write());
+        let is_open = if has_write { client.check_open() } else { Ok(()) };
 
-        if let Err(error) = self.check_accepts_requests() {
-            _ = reply.send(Err(error));
-            return;
+        let max_in_flight = if requests.len() > 1 { MAX_WITH_BATCHES } else { MAX_IN_FLIGHT };
+        for (request, reply) in requests {
+            match is_open.clone().and_then(|()| self.check_accepts_requests(max_in_flight)) {
+                Ok(()) => self.start_operation(&now, request, timeout, reply),
+                Err(error) => _ = reply.send(Err(error)),
+            }
         }
+    }
 
+    fn start_operation(
+        &mut self,
+        now: &Now,
+        request: KeyRequest,
+        timeout: Option<Duration>,
+        reply: ReplySender,
+    ) {
         // Fill in the defaults, and turn the TTL and the timeout into absolute times.
         let KeyRequest { key, action, options } = request;
         let ClusterConfig { levels, timeout: default_timeout, .. } = self.dir.settings.config;
@@ -97,11 +101,11 @@ impl NodeLoop {
         self.operations.waiting.insert(operation, running);
 
         let request = ClientRequest { key, op, level, cache: options.cache, deadline };
-        self.node.request(&now, operation, request);
+        self.node.request(now, operation, request);
     }
 
     /// Fails if the node is stopping, still joining, or too busy for another request.
-    fn check_accepts_requests(&self) -> Result<(), Error> {
+    fn check_accepts_requests(&self, max_in_flight: usize) -> Result<(), Error> {
         if self.is_stopping {
             return Err(NodeOutage::ShuttingDown.into());
         }
@@ -109,7 +113,7 @@ impl NodeLoop {
             return Err(self.node.outage().unwrap_or(NodeOutage::Joining).into());
         }
         let in_flight = self.operations.waiting.len();
-        if in_flight >= MAX_IN_FLIGHT {
+        if in_flight >= max_in_flight {
             return Err(Error::Busy { in_flight });
         }
         Ok(())
@@ -188,3 +192,5 @@ impl NodeLoop {
 
 /// The maximum number of operations that the node coordinates for clients at once.
 const MAX_IN_FLIGHT: usize = 4_096;
+/// Batches stop at this number, so that they leave room for the other clients.
+const MAX_WITH_BATCHES: usize = MAX_IN_FLIGHT * 3 / 4;

@@ -1,0 +1,91 @@
+//! Sends [inquiries](Inquiry) to several nodes at once, so that silent nodes share one timeout.
+
+use kvsim_core::storage::StorageError;
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
+
+use super::bulk::{self, Finding, INQUIRY_PATH, Inquiry};
+use super::http::{NoResponse, NodeRequest, NodeResponse};
+use super::{LiveClient, NodeAddr, unanswered};
+
+/// The nodes that did not respond, each with the reason.
+pub(super) type Failures = Vec<(NodeAddr, NoResponse)>;
+
+impl LiveClient {
+    /// Returns each node's response, in order.
+    pub(super) fn inquire(
+        &self,
+        inquiries: &[(&NodeAddr, Inquiry)],
+    ) -> Vec<Result<NodeResponse, NoResponse>> {
+        let requests = inquiries.iter().map(|(node, inquiry)| {
+            (*node, NodeRequest::bulk(INQUIRY_PATH, inquiry), self.timeout_for(node))
+        });
+        self.http.send_all(requests.collect())
+    }
+
+    /// Reads page after page from each node. `on_page` gets the node's index in `inquiries` and its
+    /// finding, and advances the inquiry.
+    ///
+    /// # Errors
+    /// A node has refused or sent a wrong finding, or the user has stopped the command.
+    pub(super) fn read_pages(
+        &mut self,
+        inquiries: Vec<(&NodeAddr, Inquiry)>,
+        mut on_page: impl FnMut(usize, &mut Inquiry, Finding) -> Page,
+    ) -> Result<Failures, Error> {
+        let mut failures = Failures::new();
+        let mut indexes: Vec<usize> = (0..inquiries.len()).collect();
+        let mut open = inquiries;
+        while !open.is_empty() {
+            let responses = self.inquire(&open);
+            if self.http.is_interrupted() {
+                return Err(StorageError::Interrupted.into());
+            }
+
+            let asked = std::mem::take(&mut open).into_iter().zip(std::mem::take(&mut indexes));
+            for (((node, mut inquiry), index), response) in asked.zip(responses) {
+                self.observe(node, response.as_ref().err());
+                match response {
+                    Err(failure) => failures.push((node.clone(), failure)),
+                    Ok(response) => match on_page(index, &mut inquiry, finding(&response)?) {
+                        Page::Last => {}
+                        Page::HasNext => {
+                            open.push((node, inquiry));
+                            indexes.push(index);
+                        }
+                        Page::Invalid => return Err(other_version(&response)),
+                    },
+                }
+            }
+        }
+        Ok(failures)
+    }
+
+    /// Returns the error for a command to which no node has responded.
+    pub(super) fn all_silent(&self, failures: &Failures) -> Error {
+        let reasons: Vec<_> =
+            failures.iter().map(|(node, failure)| failure.describe(node)).collect();
+        unanswered(reasons.join(", "), &self.start_again("it"))
+    }
+}
+
+/// What a finding has turned out to be.
+pub(super) enum Page {
+    Last,
+    HasNext,
+    /// It does not fit the inquiry, or would be followed by itself for ever.
+    Invalid,
+}
+
+pub(super) fn finding(response: &NodeResponse) -> Result<Finding, Error> {
+    if response.status >= 500 {
+        return Err(response.error());
+    }
+    let finding = if response.is_success() { bulk::decode(&response.body) } else { None };
+    finding.ok_or_else(|| other_version(response))
+}
+
+fn other_version(NodeResponse { sender, status, .. }: &NodeResponse) -> Error {
+    let message = format!("{sender} does not list its keys as expected (HTTP status {status})");
+    let hint = "run the same version of kvsim on the client and all nodes";
+    Error::External(Diagnostic::new(ErrorCode::Unknown, message).hint(hint))
+}
