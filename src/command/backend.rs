@@ -40,6 +40,13 @@ pub trait CommandBackend: Backend {
         Vec::new()
     }
 
+    /// Returns the level that `load`, given this `level`, must read a row at to skip its put, or
+    /// `None` if it puts every row.
+    #[doc(hidden)]
+    fn skipping_level(&mut self, _level: Option<Level>) -> Option<Level> {
+        None
+    }
+
     /// Returns the keys of `rows` for which a replica that answers has another value. It may end
     /// early if the command [must stop](Backend::must_stop).
     ///

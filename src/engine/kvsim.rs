@@ -4,10 +4,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::{env, io};
 
-use kvsim_core::types::{Duration, Key, Level, Levels, Value};
+use kvsim_core::types::{Condition, Duration, Key, KeyChange, Level, Levels, Value, Version};
 use kvsim_sim::api::{
-    ClusterConfig, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
-    Scanned,
+    ClusterConfig, Error, ErrorCode, KeyAction, KeyRequest, MemberState, NodeState, OpReport,
+    RequestOptions, Role, Scanned, WriteReport,
 };
 use serde::de::DeserializeOwned;
 
@@ -84,9 +84,9 @@ fn client_of_started_nodes(timeout: Duration) -> LiveClient {
 
 impl Client for LiveClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
-        let result = self.request(request.key, request.action, &options(request));
+        let result = self.request(request.key, &action(request), &options(request));
         request.sent_to.set(self.take_last_contact());
-        result
+        with_existed(request, result)
     }
 
     fn max_batch(&self) -> usize {
@@ -96,7 +96,7 @@ impl Client for LiveClient {
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
         let to_owned = |request: &Request| KeyRequest {
             key: request.key.clone(),
-            action: request.action.clone(),
+            action: action(request),
             options: options(request),
         };
         let batch: Vec<_> = requests.iter().map(to_owned).collect();
@@ -106,7 +106,7 @@ impl Client for LiveClient {
             match reply {
                 Some(reply) => {
                     request.sent_to.set(Some(reply.name));
-                    results.push(Some(reply.result));
+                    results.push(Some(with_existed(request, reply.result)));
                 }
                 None => results.push(None),
             }
@@ -173,6 +173,31 @@ impl Client for LiveClient {
                 ring.owners(key).map(|member| member.name.to_string()).collect()
             }),
         })
+    }
+}
+
+fn action(request: &Request) -> KeyAction {
+    match request.action {
+        KeyAction::Put(value) if request.only_if_absent => {
+            let value = Some(value.clone());
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Absent })
+        }
+        action => action.clone(),
+    }
+}
+
+/// Reports an `only_if_absent` put as the other stores do: it succeeds, and says whether it has
+/// found a value.
+fn with_existed(request: &Request, result: Result<OpReport, Error>) -> Result<OpReport, Error> {
+    match result {
+        Ok(OpReport::Written(report)) if request.only_if_absent => {
+            Ok(OpReport::Written(WriteReport { existed: false, ..report }))
+        }
+        Err(error) if request.only_if_absent && error.code() == ErrorCode::ConditionFailed => {
+            let report = WriteReport::new(request.key, Version::ZERO);
+            Ok(OpReport::Written(WriteReport { existed: true, ..report }))
+        }
+        result => result,
     }
 }
 

@@ -139,6 +139,11 @@ impl CommandBackend for EngineCluster {
         self.send_together(requests)
     }
 
+    /// A read at the level of the puts writes back to as many replicas as they would reach.
+    fn skipping_level(&mut self, level: Option<Level>) -> Option<Level> {
+        self.majority_level(level)
+    }
+
     fn conflicts(&mut self, rows: &mut dyn Iterator<Item = (Key, Value)>) -> BTreeSet<Key> {
         self.find_conflicts(rows)
     }
@@ -237,7 +242,10 @@ fn run_plain(
             progress.report(Report::Note(note.to_owned()))?;
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
-        Command::Bulk(BulkCommand::Load { overwrites: false, .. }) => {
+        // On kvsim's nodes, a condition would raise a lower level to a majority.
+        Command::Bulk(BulkCommand::Load { overwrites: false, options, .. })
+            if cluster.own_nodes().is_none() || cluster.majority_level(options.level).is_some() =>
+        {
             cluster.put_mode = PutMode::KeepExisting
         }
         _ => {}

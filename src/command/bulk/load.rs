@@ -22,6 +22,7 @@ use super::spooled_rows::spool_problem;
 use super::{json_lines, lines, shown_name, table};
 use crate::command::error::{CommandError, keys_loaded};
 use crate::command::grammar::{FileFormat, FileLayout};
+use crate::command::numbers::counted;
 use crate::command::response::{LoadReport, ProgressFn};
 use crate::command::{CommandBackend, Hints};
 
@@ -40,16 +41,25 @@ impl Load<'_> {
         progress: ProgressFn<'_>,
     ) -> Result<LoadReport, CommandError> {
         self.check_rows(backend, file)?;
+        let mut is_skipped = Vec::new();
         if !self.overwrites {
-            conflicts::check(self, backend, file, progress)?;
+            is_skipped = conflicts::check(self, backend, file, progress)?;
         }
-        let puts = puts::put_all(self, backend, file, progress)?;
+        let puts = puts::put_all(self, backend, file, &is_skipped, progress)?;
+        let mut notes = file.notes.clone();
+        let skipped = is_skipped.iter().filter(|is_skipped| **is_skipped).count() as u64;
+        if skipped > 0 {
+            let rows = counted(skipped, "row");
+            notes.push(format!(
+                "the nodes had {rows} already; `--overwrite` writes such rows again"
+            ));
+        }
         Ok(LoadReport {
             keys: file.keys(),
             lines: file.rows(),
             ttls: puts.ttls,
             bytes: file.size,
-            notes: file.notes.clone(),
+            notes,
             took: puts.took,
         })
     }

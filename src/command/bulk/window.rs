@@ -106,6 +106,15 @@ impl PutWindow {
         Ok(())
     }
 
+    /// Counts a row that a real store has already as acknowledged. Its TTL does not begin again.
+    pub fn skip(&mut self, number: u64) {
+        let Some((BatchedPut { rows, .. }, _)) = self.batch.last_mut() else {
+            return self.acknowledge(Rows::one(number, false), Duration::ZERO);
+        };
+        rows.count += 1;
+        rows.last_number = number;
+    }
+
     /// Waits for all puts. After Ctrl-C, it drops those that are not sent yet.
     pub fn finish(&mut self, backend: &mut dyn CommandBackend) -> Result<(), FailedPut> {
         let Some(cluster) = backend.simulator() else {

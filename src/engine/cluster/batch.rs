@@ -82,8 +82,15 @@ impl EngineCluster {
         Some(self.own_nodes()?.read_agreed(keys, level))
     }
 
+    /// Returns the level of a write, if the store is kvsim and that level is a majority. A write
+    /// with a condition would raise a lower one.
+    pub(crate) fn majority_level(&mut self, level: Option<Level>) -> Option<Level> {
+        let level = level.unwrap_or(self.levels.write);
+        if self.own_nodes()?.is_majority(level) { Some(level) } else { None }
+    }
+
     /// Returns true if a put must not replace a value.
     pub(super) fn must_keep(&self) -> bool {
-        self.is_guest() && self.put_mode == PutMode::KeepExisting
+        self.put_mode == PutMode::KeepExisting
     }
 }

@@ -142,11 +142,55 @@ fn one_request_carries_many_keys() {
 }
 
 #[test]
+fn load_skips_the_rows_that_the_nodes_have() {
+    let scene = Scene::new(1, 600);
+    let version = || json(&scene.nodes, "get k000300", &[])[0]["version"].clone();
+    scene.run("put k000300 file");
+    let before = version();
+
+    assert!(scene.run("load rows.tsv").contains("600 keys"));
+    assert_eq!(version(), before);
+    scene.run("load rows.tsv --overwrite");
+    assert_ne!(version(), before);
+
+    // The TTL of a skipped row does not begin again.
+    fs::write(scene.folder.path().join("ttl.tsv"), "\t\"a\"\t\"1\"\tttl=1h\n").unwrap();
+    assert!(scene.run("load ttl.tsv").contains("counts from now"));
+    let again = scene.command("load ttl.tsv").output().unwrap();
+    assert!(!text(&again.stdout).contains("counts from now"), "{again:?}");
+    assert!(text(&again.stdout).contains("the nodes had 1 row already"), "{again:?}");
+}
+
+#[test]
+fn load_below_a_majority_needs_none() {
+    let mut scene = Scene::new(2, 600);
+    scene.world.kill(scene.nodes[1]);
+    assert!(scene.run("load rows.tsv --consistency one").contains("600 keys"));
+}
+
+#[test]
 fn hot_counter_is_cached() {
     let scene = Scene::new(1, 0);
     let commands = "incr n; get n; get n; incr n; get n; stats";
     let node = &json(&scene.nodes, commands, &[])[5]["nodes"][0];
     assert_eq!([&node["cache_hits"], &node["cache_misses"]], [2, 1]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn load_keeps_a_write_that_comes_while_it_runs() {
+    let scene = Scene::new(1, ROWS);
+    let load = scene.freeze_load("");
+    // The row's own value is no conflict.
+    assert_eq!(put(scene.nodes[0], &key(ROWS - 1), "file"), 200);
+    assert_eq!(put(scene.nodes[0], &key(ROWS), "mine"), 200);
+    let output = load.finish();
+
+    let message = text(&output.stderr);
+    assert!(message.contains("KV-E138"), "{output:?}");
+    assert_eq!(number_after(&message, "stopped at line "), Some(ROWS), "{message}");
+    assert_eq!(number_after(&message, "rows.tsv ("), Some(ROWS - 1), "{message}");
+    assert_eq!(get(scene.nodes[0], &key(ROWS)).unwrap(), "mine");
 }
 
 #[test]

@@ -17,15 +17,17 @@ use crate::command::{CommandBackend, CommandError, Hints, escape};
 /// A stored value, and true if it has a TTL.
 type Stored = Option<(Value, bool)>;
 
-/// Compares the last row of each key with the store.
+/// Compares the last row of each key with the store. Returns for each whether its put can be
+/// skipped, because the store has the row on as many replicas as a put would need.
 pub(super) fn check(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
     file: &ParsedFile,
     progress: ProgressFn<'_>,
-) -> Result<(), CommandError> {
+) -> Result<Vec<bool>, CommandError> {
+    let skipping_level = backend.skipping_level(load.options.level);
     // The level of `load` is that of its puts, and Valkey reads at no level above one.
-    let level = load.options.level.filter(|level| *level == Level::One);
+    let level = skipping_level.or(load.options.level.filter(|level| *level == Level::One));
     let mut reader = KeyReader::new(&RequestOptions { level, ..load.options.clone() });
 
     let total = file.keys();
@@ -34,10 +36,12 @@ pub(super) fn check(
     let mut done = 0;
     let mut conflicts = 0;
     let mut first = None;
+    let mut is_skipped = Vec::new();
 
     while done < total {
         let chunk = next_chunk(&mut rows).map_err(spool_error)?;
         read_chunk(load, backend, &mut reader, &chunk, |pair, stored| {
+            is_skipped.push(skipping_level.is_some() && stored.is_some());
             let Some(difference) = difference(pair, stored) else { return };
             conflicts += 1;
             first.get_or_insert_with(|| (pair.line, escape::abbreviated(&pair.key), difference));
@@ -48,7 +52,7 @@ pub(super) fn check(
         }
     }
 
-    let Some((line, key, difference)) = first else { return Ok(()) };
+    let Some((line, key, difference)) = first else { return Ok(is_skipped) };
     let count = match conflicts {
         1 => String::new(),
         _ => format!(" (the first of {} rows that differ)", grouped(conflicts)),

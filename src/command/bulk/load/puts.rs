@@ -14,12 +14,13 @@ use crate::command::response::{Milestone, ProgressFn};
 /// Rows between progress reports.
 const ROWS_PER_REPORT: u64 = 500;
 
-/// Puts the last row of each key. Stops at the first that fails, so that
+/// Puts the last row of each key, unless it `is_skipped`. Stops at the first that fails, so that
 /// "n keys" always means the first n.
 pub(super) fn put_all(
     load: &Load<'_>,
     backend: &mut dyn CommandBackend,
     file: &ParsedFile,
+    is_skipped: &[bool],
     progress: ProgressFn<'_>,
 ) -> Result<PutWindow, CommandError> {
     let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
@@ -34,6 +35,7 @@ pub(super) fn put_all(
     let mut puts = PutWindow::default();
     let mut next_report = ROWS_PER_REPORT;
     let mut spool_error = None;
+    let mut is_skipped = is_skipped.iter();
     for row in file.last_rows() {
         let Pair { line, key, value, ttl } = match row {
             Ok(_) if backend.must_stop() => break,
@@ -43,9 +45,13 @@ pub(super) fn put_all(
                 break;
             }
         };
-        let options = RequestOptions { ttl: ttl.map(Into::into), ..load.options.clone() };
-        puts.put(backend, line, &key, &value, &options)
-            .map_err(|failed| put_error(failed, puts.acknowledged))?;
+        if is_skipped.next() == Some(&true) {
+            puts.skip(line);
+        } else {
+            let options = RequestOptions { ttl: ttl.map(Into::into), ..load.options.clone() };
+            puts.put(backend, line, &key, &value, &options)
+                .map_err(|failed| put_error(failed, puts.acknowledged))?;
+        }
 
         if puts.acknowledged >= next_report {
             next_report += ROWS_PER_REPORT;

@@ -51,3 +51,17 @@ fn batch_is_limited_by_count_and_size() {
     assert_eq!(batch_sizes("abcde", 1), [3, 2]);
     assert_eq!(batch_sizes("abcde", MAX_BYTES / 2), [2, 2, 1]);
 }
+
+#[test]
+fn skipped_rows_count_only_behind_acknowledged_puts() {
+    for (is_stopped, rows) in [(false, 4), (true, 1)] {
+        let mut backend = BatchSizes { is_stopped, ..BatchSizes::default() };
+        let mut puts = PutWindow::default();
+        puts.skip(1);
+        assert!(puts.put(&mut backend, 2, b"a", b"v", &RequestOptions::default()).is_ok());
+        puts.skip(3);
+        puts.skip(4);
+        assert!(puts.finish(&mut backend).is_ok());
+        assert_eq!((puts.acknowledged, puts.last_number), (rows, rows));
+    }
+}
