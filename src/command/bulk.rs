@@ -101,7 +101,7 @@ pub(super) fn dump(
         backend.sync()?;
     }
     let lines = output.finish()?;
-    Ok(Response::Dumped { size, client_keys, omitted, lines, notes })
+    Ok(Response::Dumped { size, client_keys, omitted, lines, notes, is_torn: false })
 }
 
 /// Writes the header of the format, and then the line of each key that has a value.

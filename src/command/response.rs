@@ -281,6 +281,9 @@ pub enum Response {
         /// The keys of another store that kvsim cannot read, by their kind. They fail the command.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         omitted: BTreeMap<String, u64>,
+        /// True if the keys may be from different moments. That fails the command too.
+        #[serde(rename = "torn", skip_serializing_if = "std::ops::Not::not")]
+        is_torn: bool,
         #[serde(skip)]
         lines: Option<SpoolReader>,
         #[serde(skip)]
@@ -506,7 +509,7 @@ impl Response {
             Response::EachNode { results, .. } => results.iter().all(|node| node.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
-            Response::Dumped { omitted, .. } => omitted.is_empty(),
+            Response::Dumped { omitted, is_torn, .. } => omitted.is_empty() && !is_torn,
             Response::Findings(findings) => !findings.has_failed,
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::ClientsEnded(report) => {

@@ -146,6 +146,15 @@ pub trait Client: Send {
     /// digits and colons.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
 
+    /// Begins or ends a `dump`: a scan, and the gets that follow it.
+    fn set_dumping(&mut self, _is_on: bool) {}
+
+    /// Returns the reason why the running `dump`, which has read all its keys at `level`, may not
+    /// show the store at one moment. Valkey cannot tell.
+    fn dump_doubt(&mut self, _level: Level) -> Option<String> {
+        None
+    }
+
     /// Checks that the user may list the keys under `prefix`.
     fn check_can_scan(&mut self, prefix: &str) -> Result<(), Error> {
         self.scan(prefix).map(drop)

@@ -16,6 +16,7 @@ mod failure;
 mod gateway;
 mod reply;
 mod room;
+mod snapshot;
 
 use std::io;
 use std::process::Command;
@@ -28,6 +29,7 @@ use self::reply::{
     Body, Header, Ignored, KeyResult, Lease, Member, MemberList, Reply, Status, version_of,
 };
 pub use self::room::FOOTPRINT;
+use self::snapshot::Snapshot;
 use kvsim_core::types::{Duration, Entry, KeyChange, Level, Levels, Time};
 use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 
@@ -53,7 +55,7 @@ impl Engine for Etcd {
 
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
         let preferred = PreferredNode { index: number };
-        Box::new(EtcdClient { gateway: Gateway::new(access), preferred })
+        Box::new(EtcdClient { gateway: Gateway::new(access), preferred, snapshot: Snapshot::Off })
     }
 
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
@@ -166,6 +168,7 @@ fn url(port: u16) -> String {
 struct EtcdClient {
     gateway: Gateway,
     preferred: PreferredNode,
+    snapshot: Snapshot,
 }
 
 impl EtcdClient {
@@ -231,9 +234,13 @@ impl EtcdClient {
 
     /// Sends a request that writes no key to the preferred member.
     fn post<T: Body>(&mut self, call: &Call) -> Result<T, Error> {
+        Ok(self.post_for_reply(call)?.body)
+    }
+
+    /// Like [`EtcdClient::post`], with the header of the reply.
+    fn post_for_reply<T: Body>(&mut self, call: &Call) -> Result<Reply<T>, Error> {
         let access = Arc::clone(&self.gateway.access);
-        let reply = self.preferred.send(&access, None, |node| self.gateway.post(node, call))?;
-        Ok(reply.body)
+        self.preferred.send(&access, None, |node| self.gateway.post(node, call))
     }
 
     /// Returns the members that `node` knows, and notes the number of voters. A learner lists none,
@@ -255,21 +262,26 @@ impl EtcdClient {
         let key = Bytes(request.key.bytes());
         let is_serializable = !request.is_write() && request.level == Level::One;
         let put = |value| Put { key, value: Bytes(value), lease, ignore_lease: false };
-        let call = match request.action {
-            KeyAction::Get => {
-                Call::Range(Range { key, serializable: is_serializable, ..Range::default() })
-            }
+        let write = match request.action {
+            KeyAction::Get => None,
             KeyAction::Change(change) => return self.change(request, change, lease),
             KeyAction::Transaction(_) => return Err(no_transactions()),
-            KeyAction::Delete => Call::Delete(Delete { key }),
-            KeyAction::Put(value) if request.only_if_absent => Call::Transaction {
+            KeyAction::Delete => Some(Call::Delete(Delete { key })),
+            KeyAction::Put(value) if request.only_if_absent => Some(Call::Transaction {
                 compare: vec![Compare::is_absent(key)],
                 success: vec![Step::Put(put(value))],
-            },
-            KeyAction::Put(value) => Call::Put(put(value)),
+            }),
+            KeyAction::Put(value) => Some(Call::Put(put(value))),
         };
 
-        let (reply, answer) = self.send(request, &call)?;
+        let (reply, answer) = match write {
+            Some(call) => self.send(request, &call)?,
+            None => self.at_snapshot(|client, revision| {
+                let range =
+                    Range { key, revision, serializable: is_serializable, ..Range::default() };
+                client.send(request, &Call::Range(range))
+            })?,
+        };
         let result: KeyResult = reply.body;
         let (value, version) = result.found().unzip();
         // `existed` is meaningful only for a put-if-absent or a delete.
@@ -370,9 +382,16 @@ impl Client for EtcdClient {
 
         let mut found = Vec::new();
         loop {
-            let keys = Range { key: Bytes(&from), range_end: Bytes(&end), ..Range::default() };
-            let page: KeyResult =
-                self.post(&Call::Range(Range { keys_only: true, limit: PAGE, ..keys }))?;
+            let Reply::<KeyResult> { header, body: page } =
+                self.at_snapshot(|client, revision| {
+                    let keys =
+                        Range { key: Bytes(&from), range_end: Bytes(&end), ..Range::default() };
+                    let range = Range { keys_only: true, limit: PAGE, revision, ..keys };
+                    client.post_for_reply(&Call::Range(range))
+                })?;
+            if self.snapshot == Snapshot::Armed {
+                self.snapshot = Snapshot::At(header.revision);
+            }
             let before = found.len();
             found.extend(page.kvs.into_iter().map(|item| item.key));
             match found[before..].last() {
@@ -381,6 +400,17 @@ impl Client for EtcdClient {
                 _ => return Ok(Scanned::complete(found)),
             }
         }
+    }
+
+    fn set_dumping(&mut self, is_on: bool) {
+        self.snapshot = if is_on { Snapshot::Armed } else { Snapshot::Off };
+    }
+
+    fn dump_doubt(&mut self, _level: Level) -> Option<String> {
+        if self.snapshot != Snapshot::Lost {
+            return None;
+        }
+        Some("etcd compacted its first revision while it ran, so it has keys of later ones".into())
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {

@@ -139,6 +139,14 @@ impl Client for LiveClient {
         Ok(conflicts)
     }
 
+    fn set_dumping(&mut self, is_on: bool) {
+        self.watch_dump(is_on);
+    }
+
+    fn dump_doubt(&mut self, level: Level) -> Option<String> {
+        LiveClient::dump_doubt(self, level)
+    }
+
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut scanned = LiveClient::scan(self)?;
         scanned.found.retain(|key| key.starts_with(prefix.as_bytes()));

@@ -30,6 +30,7 @@ pub(crate) mod bulk;
 pub(crate) mod connecting;
 mod digests;
 mod discovery;
+mod dump_watch;
 mod flags;
 mod http;
 pub(crate) mod identity;
@@ -52,6 +53,7 @@ use std::sync::atomic::AtomicBool;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::discovery::{FOUNDER, UndecidedPeers};
+use self::dump_watch::DumpWatch;
 pub(crate) use self::flags::{ClientFlags, DEFAULT_PEERS, parse_peer};
 pub(crate) use self::http::{
     CLIENT_NAME, NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name,
@@ -123,6 +125,7 @@ pub(crate) struct LiveClient {
     /// Set once this client or a fork has sent a write that needs less than a majority.
     has_weak_write: Arc<AtomicBool>,
     pace: Pace,
+    dump_watch: DumpWatch,
     /// The last node tried by the latest key request.
     last_contact: Option<String>,
     /// Remarks for the user, kept until [`LiveClient::take_notes`].
@@ -156,6 +159,7 @@ impl LiveClient {
             weak_reads: 0,
             has_weak_write: Arc::default(),
             pace: Pace::new(),
+            dump_watch: DumpWatch::Off,
             last_contact: None,
             notes: Vec::new(),
         }

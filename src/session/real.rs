@@ -210,6 +210,26 @@ fn may_have_effect(error: &CommandError) -> bool {
         || error.diagnostic().is_indeterminate
 }
 
+/// Executes a `dump` at `level`. If it may not show the store at one moment, it keeps its file but
+/// fails, as tar does.
+fn dump(
+    cluster: &mut EngineCluster,
+    level: Option<Level>,
+    command: Command,
+    progress: &mut dyn Progress,
+) -> CommandResult {
+    cluster.set_dumping(true);
+    let mut result = command::execute(cluster, command, &mut |milestone| progress.show(milestone));
+    if let Ok(Response::Dumped { is_torn, notes, .. }) = &mut result
+        && let Some(doubt) = cluster.dump_doubt(level)
+    {
+        *is_torn = true;
+        notes.push(format!("this dump is no backup, because {doubt}"));
+    }
+    cluster.set_dumping(false);
+    result
+}
+
 /// Executes a command as on any backend, within the rules for a guest.
 fn run_plain(
     cluster: &mut EngineCluster,
@@ -251,7 +271,12 @@ fn run_plain(
         _ => {}
     }
 
-    let response = command::execute_with(cluster, command, &mut file, &mut |it| progress.show(it));
+    let response = match &command {
+        Command::Bulk(BulkCommand::Dump { options, .. }) => {
+            dump(cluster, options.level, command, progress)
+        }
+        _ => command::execute_with(cluster, command, &mut file, &mut |it| progress.show(it)),
+    };
     cluster.put_mode = PutMode::Plain;
     cluster.permit = None;
 

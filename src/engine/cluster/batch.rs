@@ -89,6 +89,16 @@ impl EngineCluster {
         if self.own_nodes()?.is_majority(level) { Some(level) } else { None }
     }
 
+    /// Begins or ends a `dump`.
+    pub(crate) fn set_dumping(&mut self, is_on: bool) {
+        self.client.set_dumping(is_on);
+    }
+
+    /// Returns the reason why the running `dump` may not show the store at one moment.
+    pub(crate) fn dump_doubt(&mut self, level: Option<Level>) -> Option<String> {
+        self.client.dump_doubt(level.unwrap_or(self.levels.read))
+    }
+
     /// Returns true if a put must not replace a value.
     pub(super) fn must_keep(&self) -> bool {
         self.put_mode == PutMode::KeepExisting

@@ -118,11 +118,14 @@ fn write(
 /// Reads all keys, with their TTLs.
 fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Error> {
     let serializable = requests[0].level == Level::One;
-    let ranges = requests.iter().map(|request| {
-        Step::Range(Range { key: Bytes(request.key.bytes()), serializable, ..Range::default() })
-    });
-    let transaction = Call::Transaction { compare: Vec::new(), success: ranges.collect() };
-    let (reply, mut base_answer) = send(client, requests, &transaction)?;
+    let (reply, mut base_answer) = client.at_snapshot(|client, revision| {
+        let ranges = requests.iter().map(|request| {
+            let key = Bytes(request.key.bytes());
+            Step::Range(Range { key, revision, serializable, ..Range::default() })
+        });
+        let transaction = Call::Transaction { compare: Vec::new(), success: ranges.collect() };
+        send(client, requests, &transaction)
+    })?;
     if serializable {
         base_answer.needed = 1;
     }

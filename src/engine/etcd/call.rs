@@ -82,6 +82,8 @@ pub struct Range<'a> {
     pub range_end: Bytes<'a>,
     /// The maximum number of keys to return, or 0 for no limit.
     pub limit: u64,
+    /// The revision to read, or 0 for the newest.
+    pub revision: u64,
     /// Lets the member answer from its own copy.
     pub serializable: bool,
     pub keys_only: bool,

@@ -30,6 +30,8 @@ pub enum Cause {
     TooLarge,
     /// The server has no such path, because its JSON gateway is off or it is no etcd.
     NoGateway,
+    /// The revision of a read is compacted, or the member has yet to reach it.
+    NoRevision,
     Invalid,
     /// The database is full. etcd may say so after it has applied a write.
     Full,
@@ -60,6 +62,10 @@ impl Failure {
             }
             (_, "authentication is not enabled") => Cause::NoAuthentication,
             (_, "rpc not supported for learner") => Cause::Learner,
+            (
+                _,
+                "required revision has been compacted" | "required revision is a future revision",
+            ) => Cause::NoRevision,
             (_, "database space exceeded") => Cause::Full,
             (Some(INVALID_ARGUMENT), "request is too large") => Cause::TooLarge,
             (Some(RESOURCE_EXHAUSTED), text) if is_about_size(call, text) => Cause::TooLarge,
@@ -97,6 +103,8 @@ impl Failure {
                 "for a kvsim node, use `kvsim://`; for etcd, check that this is its client port, \
                  and set its `enable-grpc-gateway` to true",
             ),
+            // With this code, a dump goes on at the newest revision.
+            Cause::NoRevision => error(ErrorCode::ConditionFailed, why, "try again"),
             Cause::Invalid => refused(node, why),
             Cause::Full => full(node, why, call.is_write()),
             Cause::Unknown => unconfirmed(node, why, call.is_write()),

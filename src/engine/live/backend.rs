@@ -17,6 +17,7 @@ use kvsim_sim::api::{
 };
 
 use super::bulk::MAX_READS;
+use super::dump_watch::{DumpWatch, quorum_peek};
 use super::key_scan::visible;
 use super::messages::{MembersPage, StatusPage};
 use super::{LiveClient, NodeAddr};
@@ -32,7 +33,7 @@ impl LiveClient {
         let mut undecided: Vec<_> = keys.iter_mut().filter(|listed| listed.has_intent).collect();
         for chunk in undecided.chunks_mut(MAX_READS) {
             let names: Vec<Key> = chunk.iter().map(|listed| listed.key.clone()).collect();
-            for (listed, read) in chunk.iter_mut().zip(self.get_all(&names, &Default::default())?) {
+            for (listed, read) in chunk.iter_mut().zip(self.get_all(&names, &quorum_peek())?) {
                 listed.visible = read.value.is_some();
                 listed.has_ttl = read.ttl.is_some();
                 listed.version = listed.version.max(read.version.unwrap_or_default());
@@ -41,6 +42,9 @@ impl LiveClient {
 
         let (skipped, is_rebalancing) = (census.skipped.clone(), census.is_rebalancing);
         let scanned = Scanned { skipped, is_rebalancing, ..Scanned::complete(visible(&keys)) };
+        if let DumpWatch::Armed = self.dump_watch {
+            self.dump_watch = DumpWatch::Listed { census, keys };
+        }
         Ok(scanned)
     }
 }

@@ -46,6 +46,20 @@ impl Digests {
             |other: &RangeDigest| first.holds_same(other) && first.tombstones == other.tombstones;
         if digests.all(is_same) { first.versions.checked_sub(first.tombstones) } else { None }
     }
+
+    /// Returns true if each node has in `range` what it had `before`.
+    pub fn is_unchanged(&self, range: usize, before: &Digests) -> bool {
+        before.ranges.get(range) == Some(&self.ranges[range])
+            && self.nodes.iter().all(|now| {
+                let Some(then) = before.nodes.iter().find(|then| then.node == now.node) else {
+                    return false;
+                };
+                match (now.held.get(&range), then.held.get(&range)) {
+                    (Some(now), Some(then)) => now.holds_same(then),
+                    (now, then) => now.is_none() && then.is_none(),
+                }
+            })
+    }
 }
 
 impl NodeDigests {

@@ -1,6 +1,7 @@
 //! `dump` and `load` on real engines.
 
 use std::fs;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 
@@ -8,13 +9,14 @@ use super::addresses::redis_cluster;
 use super::connect::Server;
 use super::{PATIENT, Run};
 use crate::cli::{kvsim, text};
+use crate::processes::bulk::Frozen;
 
 #[test]
 #[ignore = "slow"]
 fn dump_and_check_leave_the_caches() {
     let flags = ["--engine", "kvsim", "--nodes", "1", "--timeout", PATIENT, "--format", "json"];
     let directory = tempfile::tempdir().unwrap();
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command.args(flags).current_dir(directory.path());
     let output =
         command.args(["-c", "put a 1; stats; dump out.tsv; check; stats"]).output().unwrap();
@@ -78,6 +80,37 @@ fn etcd_batch_shares_its_leases() {
     // The second load writes nothing, so it must revoke its leases.
     assert_eq!(server.run("load a.tsv; load a.tsv; dump b.tsv").last("dump")["ttls"], 50);
     assert_eq!(server.post("lease/leases", &json!({}))["leases"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_dump_has_one_revision_unless_that_is_compacted() {
+    let server = Server::etcd("etcd", "http", "");
+    let folder = server.folder.path();
+    let rows: String = (10_000..20_000).map(|key| format!("{key}\told\n")).collect();
+    fs::write(folder.join("rows.tsv"), &rows).unwrap();
+    assert_eq!(server.run("load rows.tsv").last("load")["keys"], 10_000);
+    let freeze_dump = |file: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        command.current_dir(folder).env_remove("KVSIM_DATA_DIR");
+        command.args(["dump", file, "--connect", &server.url, "--timeout", PATIENT]);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        Frozen::dump(command, folder)
+    };
+
+    let dump = freeze_dump("a.tsv");
+    server.run("put 19999 new; del 19998");
+    assert!(dump.finish().status.success());
+    assert_eq!(fs::read_to_string(folder.join("a.tsv")).unwrap(), rows);
+
+    let dump = freeze_dump("b.tsv");
+    server.run("put 19999 newer");
+    let revision = &server.post("kv/range", &json!({ "key": "AA==" }))["header"]["revision"];
+    server.post("kv/compaction", &json!({ "revision": revision }));
+    let output = dump.finish();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stdout).contains("etcd compacted"), "{output:?}");
+    assert!(fs::read_to_string(folder.join("b.tsv")).unwrap().ends_with("19999\tnewer\n"));
 }
 
 #[test]

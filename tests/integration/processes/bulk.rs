@@ -241,3 +241,41 @@ fn dump_is_whole_or_missing_if_nodes_die() {
     assert_eq!(dump.finish().status.code(), Some(1));
     assert!(!scene.folder.path().join("dump.tsv").exists());
 }
+
+#[test]
+#[ignore = "slow"]
+fn dump_says_if_keys_changed_while_it_ran() {
+    let scene = Scene::new(1, ROWS);
+    scene.run("load rows.tsv --overwrite; put lock ann --if-absent; put token t --ttl 3s");
+
+    let dump = scene.freeze_dump();
+    let no_changes =
+        "put lock bob --if-absent; put absent 1 --if 0; del nothing; put kvsim:client:1 v";
+    for command in no_changes.split("; ") {
+        run(&scene.nodes, command, &[]);
+    }
+    scene.world.until("it expires", || get(scene.nodes[0], "token").is_none().then_some(()));
+    done(scene.nodes[0], "/repair").unwrap();
+    let output = dump.finish();
+    assert!(output.status.success(), "{output:?}");
+    scene.take_dump();
+
+    for (change, key) in [
+        ("put new 1", "'new'"),
+        ("put k000001 file", "'k000001'"),
+        ("del k000002", "'k000002'"),
+        ("begin; put k000003 a; put k000004 b; commit", "'k00000"),
+        ("clear --data --yes", "'"),
+    ] {
+        let dump = scene.freeze_dump();
+        scene.run(change);
+        let output = dump.finish();
+        let printed = text(&[output.stdout, output.stderr].concat());
+        assert_eq!(output.status.code(), Some(1), "{change}: {printed}");
+        assert!(
+            printed.contains(&format!("keys changed while it ran, such as {key}")),
+            "{printed}"
+        );
+        assert!(scene.take_dump().starts_with(&row(1)));
+    }
+}
