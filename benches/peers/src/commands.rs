@@ -1,5 +1,8 @@
 //! The basic commands through every way in, with sqlite3 beside the pipe and the shell. Everything
 //! has its default settings, so every write is on disk before its answer.
+//!
+//! If an earlier build of kvsim is given, it takes its turn in each round, and a second table shows
+//! the gain over it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,9 +19,13 @@ use crate::programs::output_of;
 use crate::session::{EndMark, Session};
 use crate::table::{Plan, median};
 
-const ROWS: [&str; 8] = ["put", "get", "del", "show", "stats", "addnode", "load", "dump"];
+const ROWS: [&str; 9] =
+    ["put", "get", "del", "show", "stats", "addnode", "load", "load --overwrite", "dump"];
 const COLUMNS: [&str; 6] = ["pipe", "sqlite3", "shell", "sqlite3", "HTTP", "library"];
+/// The columns that run the program `kvsim`.
+const PROGRAM_COLUMNS: [usize; 3] = [0, 2, 4];
 const FEW_KEYS: u64 = 1_000;
+const FEW_KEYS_ROUNDS: u64 = 9;
 /// How often `put`, `get` and `del` run: in one process, and as a process each.
 const REPEATS: u64 = 500;
 const CALLS: u64 = 3;
@@ -31,38 +38,69 @@ const SQL_MARK: EndMark = EndMark { command: "SELECT 'the end';", answer: "the e
 /// The seconds of each command that a way in has.
 type Times = BTreeMap<&'static str, f64>;
 
-pub fn compare(plan: &Plan, program: &Path) -> Result<()> {
-    [FEW_KEYS, plan.keys].into_iter().try_for_each(|keys| compare_with(plan, program, keys))
+pub fn compare(plan: &Plan, program: &Path, earlier: Option<&Path>) -> Result<()> {
+    // The short times vary much, and their rounds cost little.
+    let few = Plan { keys: FEW_KEYS, rounds: plan.rounds.max(FEW_KEYS_ROUNDS) };
+    compare_with(&few, program, earlier)?;
+    compare_with(plan, program, earlier)
 }
 
-fn compare_with(plan: &Plan, program: &Path, keys: u64) -> Result<()> {
+fn compare_with(plan: &Plan, program: &Path, earlier: Option<&Path>) -> Result<()> {
+    let Plan { keys, rounds } = *plan;
     let source = tempfile::tempdir()?;
     let pairs = source.path().join("pairs.tsv");
     write_pairs(&pairs, keys)?;
 
     let ways: [fn(&Trial) -> Result<Times>; COLUMNS.len()] =
         [pipe, sqlite_pipe, shell, sqlite_shell, http, library];
-    let measure = |way: &fn(&Trial) -> Result<Times>| {
+    let measure = |column: usize, program| {
         let place = tempfile::tempdir()?;
         fs::hard_link(&pairs, place.path().join("pairs.tsv"))?;
-        way(&Trial { program, place: place.path(), keys })
+        ways[column](&Trial { program, place: place.path(), keys })
     };
-    let rounds = plan.repeat(|| ways.iter().map(measure).collect::<Result<Vec<_>>>())?;
+    let mut now: [Vec<Times>; COLUMNS.len()] = Default::default();
+    let mut before: [Vec<Times>; COLUMNS.len()] = Default::default();
+    plan.repeat(|| {
+        for column in 0..COLUMNS.len() {
+            now[column].push(measure(column, program)?);
+            if let Some(earlier) = earlier
+                && PROGRAM_COLUMNS.contains(&column)
+            {
+                before[column].push(measure(column, earlier)?);
+            }
+        }
+        Ok(())
+    })?;
 
     println!(
-        "\nCommands, {keys} keys of {VALUE_BYTES} bytes; milliseconds; medians of {} rounds\n",
-        plan.rounds
+        "\nCommands, {keys} keys of {VALUE_BYTES} bytes; milliseconds; medians of {rounds} rounds\n"
     );
-    println!("| | {} |\n|---|{}", COLUMNS.join(" | "), "--:|".repeat(COLUMNS.len()));
-    for row in ROWS {
-        let cell = |column: usize| match rounds[0][column].get(row) {
-            Some(_) => milliseconds(median(rounds.iter().map(|round| round[column][row]))),
-            None => String::new(),
-        };
-        let cells: Vec<String> = (0..COLUMNS.len()).map(cell).collect();
-        println!("| `{row}` | {} |", cells.join(" | "));
+    let all: Vec<usize> = (0..COLUMNS.len()).collect();
+    print_table(&all, |row, column| seconds(&now[column], row).map(milliseconds));
+    if earlier.is_some() {
+        println!("\nThe earlier build's milliseconds, and how many times faster this one is\n");
+        print_table(&PROGRAM_COLUMNS, |row, column| {
+            let (before, now) = (seconds(&before[column], row)?, seconds(&now[column], row)?);
+            Some(format!("{} ({:.1})", milliseconds(before), before / now))
+        });
     }
     Ok(())
+}
+
+/// Returns the median time of a command, if the way in has it.
+fn seconds(rounds: &[Times], row: &str) -> Option<f64> {
+    rounds[0].get(row)?;
+    Some(median(rounds.iter().map(|round| round[row])))
+}
+
+fn print_table(columns: &[usize], cell: impl Fn(&str, usize) -> Option<String>) {
+    let names: Vec<&str> = columns.iter().map(|column| COLUMNS[*column]).collect();
+    println!("| | {} |\n|---|{}", names.join(" | "), "--:|".repeat(columns.len()));
+    for row in ROWS {
+        let cells: Vec<String> =
+            columns.iter().map(|column| cell(row, *column).unwrap_or_default()).collect();
+        println!("| `{row}` | {} |", cells.join(" | "));
+    }
 }
 
 /// Formats a time with at least two significant digits.
@@ -135,6 +173,7 @@ fn prompt(trial: &Trial, flags: &[&str]) -> Result<Times> {
         ("put", trial.repeat(&mut session, |key, value| format!("put {key} x{value}"))?),
         ("show", session.time("show")?),
         ("stats", session.time("stats")?),
+        ("load --overwrite", session.time("load pairs.tsv --overwrite")?),
         ("addnode", session.time("addnode node4")?),
         ("del", trial.repeat(&mut session, |key, _| format!("del {key}"))?),
     ]);

@@ -3,7 +3,7 @@
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml [TABLE [KEYS [ROUNDS]]]`
 //!
 //! The table `etcd` needs that program, and `commands` needs sqlite3. The program `kvsim` is built,
-//! unless `KVSIM` names one.
+//! unless `KVSIM` names one. `KVSIM_BEFORE` may name an earlier build for `commands` to compare.
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
@@ -56,13 +56,14 @@ fn main() -> Result<()> {
     };
     let keys = number(2, "KEYS", MIN_KEYS)?;
     let rounds = number(3, "ROUNDS", 1)?.unwrap_or(3);
+    let earlier = env::var_os("KVSIM_BEFORE").map(path::absolute).transpose()?;
 
     for (table, default_keys) in
         TABLES.into_iter().filter(|(table, _)| wanted == "all" || wanted == *table)
     {
         let plan = Plan { keys: keys.unwrap_or(default_keys), rounds };
         match table {
-            "commands" => commands::compare(&plan, &program()?),
+            "commands" => commands::compare(&plan, &program()?, earlier.as_deref()),
             "prompt" => prompt::compare(&plan, &program()?),
             "library" => library::compare(&plan),
             "durable" => durable::compare(&plan),
