@@ -45,10 +45,7 @@ impl Key {
     /// in the order.
     #[must_use]
     pub fn ballot(&self) -> Key {
-        Key {
-            token: self.token,
-            bytes: KeyBytes::Long { kind: self.kind() | BALLOT, bytes: self.bytes().into() },
-        }
+        Key { token: self.token, bytes: self.bytes.with_kind(self.kind() | BALLOT) }
     }
 
     /// Returns a key for drawings, which has this key's place on the ring but not its text. It must
@@ -62,10 +59,7 @@ impl Key {
 
     /// Returns the hidden key of a transaction's record.
     pub fn record(id: TransactionId) -> Key {
-        Key {
-            token: id.token,
-            bytes: KeyBytes::Long { kind: RECORD, bytes: id.to_string().as_bytes().into() },
-        }
+        Key { token: id.token, bytes: KeyBytes::new(id.to_string().as_bytes()).with_kind(RECORD) }
     }
 
     /// Returns the transaction whose record has this key.
@@ -125,6 +119,12 @@ impl Key {
     pub fn bytes(&self) -> &[u8] {
         self.bytes.as_slice()
     }
+
+    /// Compares keys in the order in which users see them: by their bytes, and not their tokens.
+    #[inline]
+    pub fn cmp_bytes(&self, other: &Key) -> Ordering {
+        self.bytes.cmp(&other.bytes)
+    }
 }
 
 /// A key hashes as its token: already uniform, so tables keyed by it need no second hash.
@@ -179,12 +179,19 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
     }
 }
 
-/// The bytes of a key. Client keys that fit are always `Short` and zero-padded, so the derived
-/// equality is correct. Hidden keys are always `Long`, because only that has room for the kind.
+/// The bytes of a key. Keys that fit are always `Short` and zero-padded, so the derived equality is
+/// correct.
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
-    Short { length: u8, bytes: [u8; SHORT_LEN] },
-    Long { kind: u8, bytes: Arc<[u8]> },
+    /// `header` has the length, and below it [`KIND_BITS`] for the kind.
+    Short {
+        header: u8,
+        bytes: [u8; SHORT_LEN],
+    },
+    Long {
+        kind: u8,
+        bytes: Arc<[u8]>,
+    },
 }
 
 impl KeyBytes {
@@ -195,20 +202,39 @@ impl KeyBytes {
         }
         let mut buffer = [0; SHORT_LEN];
         buffer[..bytes.len()].copy_from_slice(bytes);
-        KeyBytes::Short { length: bytes.len() as u8, bytes: buffer }
+        KeyBytes::Short { header: (bytes.len() as u8) << KIND_BITS | CLIENT, bytes: buffer }
+    }
+
+    fn with_kind(&self, kind: u8) -> KeyBytes {
+        match self {
+            KeyBytes::Short { header, bytes } => {
+                KeyBytes::Short { header: header & !KIND_MASK | kind, bytes: *bytes }
+            }
+            KeyBytes::Long { bytes, .. } => KeyBytes::Long { kind, bytes: Arc::clone(bytes) },
+        }
     }
 
     #[inline]
     fn as_slice(&self) -> &[u8] {
         match self {
-            KeyBytes::Short { length, bytes } => &bytes[..usize::from(*length)],
+            KeyBytes::Short { header, bytes } => &bytes[..usize::from(header >> KIND_BITS)],
             KeyBytes::Long { bytes, .. } => bytes,
         }
     }
 
+    /// Returns the first 16 bytes of a short key, as a number that sorts like them.
+    #[inline]
+    fn padded_start(&self) -> Option<u128> {
+        let KeyBytes::Short { bytes, .. } = self else { return None };
+        Some(u128::from_be_bytes(*bytes.first_chunk()?))
+    }
+
     #[inline]
     fn kind(&self) -> u8 {
-        if let KeyBytes::Long { kind, .. } = self { *kind } else { CLIENT }
+        match self {
+            KeyBytes::Short { header, .. } => header & KIND_MASK,
+            KeyBytes::Long { kind, .. } => *kind,
+        }
     }
 }
 
@@ -219,7 +245,15 @@ impl PartialOrd for KeyBytes {
 }
 
 impl Ord for KeyBytes {
+    #[inline]
     fn cmp(&self, other: &KeyBytes) -> Ordering {
+        // Most short keys differ in their first bytes, which compare as a number without a call.
+        // The padding sorts before any byte.
+        if let (Some(start), Some(other_start)) = (self.padded_start(), other.padded_start())
+            && start != other_start
+        {
+            return start.cmp(&other_start);
+        }
         self.as_slice().cmp(other.as_slice()).then_with(|| self.kind().cmp(&other.kind()))
     }
 }
@@ -237,8 +271,10 @@ impl fmt::Debug for KeyBytes {
 const CLIENT: u8 = 0;
 const BALLOT: u8 = 1;
 const RECORD: u8 = 2;
+const KIND_BITS: u32 = 2;
+const KIND_MASK: u8 = (1 << KIND_BITS) - 1;
 
-/// The longest inline key. With its length and the enum's tag it takes 24 bytes, as a `Long` key
+/// The longest inline key. With its header and the enum's tag it takes 24 bytes, as a `Long` key
 /// does.
 const SHORT_LEN: usize = 22;
 

@@ -211,7 +211,7 @@ fn share_out(
 pub(super) fn visible(keys: &[KeyListing]) -> Vec<Vec<u8>> {
     // A short key holds its bytes, so sorting it follows no pointer.
     let mut keys: Vec<Key> = keys.iter().filter(|it| it.visible).map(|it| it.key.clone()).collect();
-    keys.sort_unstable_by(|one, other| one.bytes().cmp(other.bytes()));
+    keys.sort_unstable_by(Key::cmp_bytes);
     keys.iter().map(|key| key.bytes().to_vec()).collect()
 }
 

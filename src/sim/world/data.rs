@@ -95,13 +95,12 @@ impl World {
     /// an interrupt need not wait for millions of keys.
     fn sort_by_bytes(&self, keys: &mut [Key]) -> Result<(), Error> {
         const KEYS_AT_ONCE: usize = 100_000;
-        let by_bytes = |one: &Key, other: &Key| one.bytes().cmp(other.bytes());
         self.check_interrupt()?;
         if keys.len() <= KEYS_AT_ONCE {
-            keys.sort_unstable_by(by_bytes);
+            keys.sort_unstable_by(Key::cmp_bytes);
             return Ok(());
         }
-        let (lower, _, higher) = keys.select_nth_unstable_by(keys.len() / 2, by_bytes);
+        let (lower, _, higher) = keys.select_nth_unstable_by(keys.len() / 2, Key::cmp_bytes);
         self.sort_by_bytes(lower)?;
         self.sort_by_bytes(higher)
     }

@@ -36,7 +36,10 @@ proptest! {
     ) {
         let (a, b) = (Key::new(&one).unwrap(), Key::new(&other).unwrap());
         prop_assert_eq!(a == b, one == other);
-        prop_assert_eq!(a.bytes.cmp(&b.bytes), one.cmp(&other));
+        prop_assert_eq!(a.cmp_bytes(&b), one.cmp(&other));
+        // A ballot comes right after its key.
+        prop_assert_eq!(a.ballot().cmp_bytes(&b), (&one, BALLOT).cmp(&(&other, CLIENT)));
+        prop_assert_eq!(a.ballot().bytes().to_vec(), one.clone());
         prop_assert_eq!(a.cmp(&b), (xxh3_64(&one), &one).cmp(&(xxh3_64(&other), &other)));
         prop_assert_eq!(format!("{:?}", a.bytes), format!("{one:?}"));
     }
