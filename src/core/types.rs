@@ -113,6 +113,8 @@ pub struct RangeDigest {
     /// The number of keys with a tombstone or an expired value. Both are kept until the floor is
     /// raised to them.
     pub tombstones: u64,
+    /// How many of the `tombstones` are the [ballots](Key::ballot) of updates.
+    pub ballots: u64,
     /// The wrapping sum of a hash of each key and its version.
     pub sum: u64,
     /// The sum, over all tokens, of the time of each token's floor. A replica that missed a raise
@@ -127,10 +129,16 @@ impl RangeDigest {
         (self.versions, self.sum) == (other.versions, other.sum)
     }
 
+    /// Returns the number of keys that were deleted or have expired.
+    pub fn deleted(&self) -> u64 {
+        self.tombstones.saturating_sub(self.ballots)
+    }
+
     /// Adds the digest of other ranges.
     pub fn add(&mut self, other: RangeDigest) {
         self.versions += other.versions;
         self.tombstones += other.tombstones;
+        self.ballots += other.ballots;
         self.sum = self.sum.wrapping_add(other.sum);
         self.floors += other.floors;
     }

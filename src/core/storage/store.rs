@@ -411,7 +411,7 @@ impl Store {
             cache_hits: cache.hits,
             cache_misses: cache.misses,
             log_bytes: self.wal.bytes(),
-            tombstones: shards.iter().map(|shard| shard.tombstones).sum(),
+            tombstones: shards.iter().map(|shard| shard.tombstones - shard.ballots).sum(),
         };
         let mut stats = StoreStats { counters, ..StoreStats::default() };
         for shard in &shards {
@@ -650,8 +650,8 @@ pub struct StoreCounters {
     pub cache_misses: u64,
     /// The size of the WAL, in bytes.
     pub log_bytes: u64,
-    /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as
-    /// tombstones.
+    /// The keys with a tombstone. The Paxos ballots of updates do not count, though they are stored
+    /// as tombstones.
     pub tombstones: u64,
 }
 

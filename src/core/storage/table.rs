@@ -267,6 +267,10 @@ pub struct Shard {
     slots: Slots,
     /// The number of tombstones, including droppable ones.
     pub tombstones: u64,
+    /// The number of those tombstones that are ballots.
+    pub ballots: u64,
+    /// The number of ballots that are not droppable.
+    current_ballots: u64,
     /// The number of droppable entries.
     pub droppable: u64,
     /// The number of droppable entries that are expired values.

@@ -74,7 +74,7 @@ impl NodeDigests {
             {
                 return false;
             }
-            sum.add(RangeDigest { floors: 0, ..digest });
+            sum.add(RangeDigest { ballots: 0, floors: 0, ..digest });
         }
         true
     }

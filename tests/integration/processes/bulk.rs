@@ -162,6 +162,13 @@ fn load_skips_the_rows_that_the_nodes_have() {
 }
 
 #[test]
+fn ballots_of_a_load_are_no_tombstones() {
+    let scene = Scene::new(1, 50);
+    let report = scene.run("load rows.tsv; del k000001; repair");
+    assert!(report.contains("Purged 1 tombstone."), "{report}");
+}
+
+#[test]
 fn load_below_a_majority_needs_none() {
     let mut scene = Scene::new(2, 600);
     scene.world.kill(scene.nodes[1]);

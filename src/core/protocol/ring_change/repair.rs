@@ -295,8 +295,8 @@ impl Repair {
         }
     }
 
-    /// Chooses the groups that get a floor: those with tombstones, and those whose owners have
-    /// different floors, because one of them has missed an earlier raise.
+    /// Chooses the groups that get a floor: those with tombstones or ballots, and those whose
+    /// owners have different floors, because one of them has missed an earlier raise.
     fn choose_floors(&mut self) {
         if !self.may_raise_floors {
             return;
@@ -316,8 +316,8 @@ impl Repair {
         }
 
         for (group, sums) in self.groups.iter_mut().zip(sums_by_group) {
-            group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
-            group.gets_floor = group.tombstones > 0
+            group.tombstones = sums.iter().map(RangeDigest::deleted).max().unwrap_or(0);
+            group.gets_floor = sums.iter().any(|sum| sum.tombstones > 0)
                 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
         }
     }

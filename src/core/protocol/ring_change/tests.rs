@@ -101,7 +101,7 @@ impl FakeReplica {
                 versions: 1,
                 tombstones,
                 sum: entry.version.time.0,
-                floors: 0,
+                ..RangeDigest::default()
             });
         }
         digest

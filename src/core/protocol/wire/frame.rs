@@ -13,7 +13,7 @@ use super::content::{FrameContent, MAX_CONTENT_BYTES, PeerList};
 use crate::protocol::envelope::Envelope;
 
 /// The format version that this build writes. It reads no other.
-pub const VERSION: u8 = 11;
+pub const VERSION: u8 = 12;
 
 /// A decoded frame.
 #[derive(Clone, Debug)]

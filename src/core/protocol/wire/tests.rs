@@ -97,10 +97,10 @@ fn wire_encoding_is_pinned() {
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
     insta::assert_snapshot!(
         shown.concat(),
-        @"4b56570b010900000001010000ac020302021fd102a4a1ef280c"
+        @"4b56570c010900000001010000ac020302024e58a7421a2a0bc9"
     );
 
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"15d106d57d908288");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"f8eadf700292349e");
 }
 
 #[test]

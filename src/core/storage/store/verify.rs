@@ -284,14 +284,15 @@ impl StoreCheck<'_> {
             let mut keys = 0;
             let mut expiring = 0;
             let mut tombstones = 0;
+            let mut ballots = 0;
             let mut digest = RangeDigest::default();
             let mut usage = BTreeMap::<u32, Usage>::new();
             for (key, slot) in entries.iter() {
                 let floor = self.replay.floor(key.token());
                 let bytes = usage.entry(slot.at.segment).or_default();
-                if slot.tombstone {
-                    tombstones += 1;
-                }
+                let is_ballot = slot.tombstone && key.is_ballot();
+                tombstones += u64::from(slot.tombstone);
+                ballots += u64::from(is_ballot);
 
                 // A droppable entry counts as neither a key nor a part of the digest.
                 let is_droppable =
@@ -302,11 +303,11 @@ impl StoreCheck<'_> {
                 }
 
                 bytes.kept += u64::from(slot.at.length);
-                let sum = digest_of(key, slot.version);
                 digest.add(RangeDigest {
                     versions: 1,
                     tombstones: slot.tombstone.into(),
-                    sum,
+                    ballots: is_ballot.into(),
+                    sum: digest_of(key, slot.version),
                     floors: 0,
                 });
                 // Hidden keys hold ballots and transaction records, and are not the clients' keys.
@@ -324,6 +325,7 @@ impl StoreCheck<'_> {
             let agrees = shard.keys() == keys
                 && shard.expiring == expiring
                 && shard.tombstones == tombstones
+                && shard.ballots == ballots
                 && shard.digest(Time(0)) == digest
                 && shard.usage.0 == usage;
             if !agrees {

@@ -7,7 +7,7 @@
 //!
 //! | entry | counter |
 //! |---|---|
-//! | a tombstone, droppable or not | `tombstones` |
+//! | a tombstone, droppable or not | `tombstones`, and also `ballots` if it is a ballot |
 //! | a droppable value | `expired` |
 //! | a value under a hidden key, which is a transaction's record | `records` |
 //! | a value with a TTL | `expiring` |
@@ -155,6 +155,7 @@ impl Shard {
         RangeDigest {
             versions: self.len() as u64 - self.droppable,
             tombstones,
+            ballots: self.current_ballots,
             sum: self.sum,
             floors: 0,
         }
@@ -183,9 +184,13 @@ impl Shard {
             if let Some((range, group)) = ranges.get(index)
                 && range.contains(key.token())
             {
-                let sum = digest_of(key, slot.version);
-                let tombstones = u64::from(slot.is_dead(now));
-                digests[*group].add(RangeDigest { versions: 1, tombstones, sum, floors: 0 });
+                digests[*group].add(RangeDigest {
+                    versions: 1,
+                    tombstones: slot.is_dead(now).into(),
+                    ballots: (slot.tombstone && key.is_ballot()).into(),
+                    sum: digest_of(key, slot.version),
+                    floors: 0,
+                });
             }
         }
     }
@@ -241,6 +246,10 @@ impl Shard {
 
         if slot.tombstone {
             self.tombstones = apply(self.tombstones, 1);
+            if key.is_ballot() {
+                self.ballots = apply(self.ballots, 1);
+                self.current_ballots = apply(self.current_ballots, u64::from(!is_droppable));
+            }
         } else if is_droppable {
             self.expired = apply(self.expired, 1);
         } else if is_hidden {

@@ -260,6 +260,7 @@ proptest! {
                     digest.add(RangeDigest {
                         versions: 1,
                         tombstones: u64::from(is_dead(slot, now)),
+                        ballots: u64::from(slot.tombstone && key.is_ballot()),
                         sum,
                         floors: 0,
                     });

@@ -59,8 +59,10 @@ impl Table {
                     let range = index(&ranges, listed)?;
                     let sum = listed.key.token().0.wrapping_mul(listed.version.time.0);
                     let tombstones = u64::from(!listed.visible);
-                    page.digests
-                        .push((range, RangeDigest { versions: 1, tombstones, sum, floors: 0 }));
+                    page.digests.push((
+                        range,
+                        RangeDigest { versions: 1, tombstones, ballots: 0, sum, floors: 0 },
+                    ));
                     page.unfinished.extend(listed.has_intent.then_some(range));
                 }
                 Finding::Digests(page)

@@ -167,7 +167,8 @@ fn requests() -> Vec<Request> {
 }
 
 fn replies() -> Vec<Reply> {
-    let digest = RangeDigest { versions: 3, tombstones: 1, sum: u64::MAX, floors: u128::MAX };
+    let digest =
+        RangeDigest { versions: 3, tombstones: 2, ballots: 1, sum: u64::MAX, floors: u128::MAX };
     vec![
         Reply::Stored { token: Token(u64::MAX), newer: None, ballot: Version::ZERO },
         Reply::Stored { token: Token(u64::MAX), newer: Some(VERSION), ballot: VERSION },
