@@ -40,6 +40,12 @@ pub trait CommandBackend: Backend {
         Vec::new()
     }
 
+    /// Like [`Backend::max_value`], but may ask the nodes, which a single put does not wait for.
+    #[doc(hidden)]
+    fn max_loaded_value(&mut self) -> usize {
+        self.max_value()
+    }
+
     /// Returns the level that `load`, given this `level`, must read a row at to skip its put, or
     /// `None` if it puts every row.
     #[doc(hidden)]

@@ -91,7 +91,7 @@ impl<'a> Hints<'a> {
     pub(crate) fn hint(&self, error: &Error) -> Option<String> {
         Some(match error {
             Error::External(diagnostic) => return diagnostic.hint.clone(),
-            Error::Limit(error) => limit(error).to_owned(),
+            Error::Limit(error) => self.limit(error).to_owned(),
             Error::Storage(error) => self.storage(error),
             Error::Outage(outage) => self.outage(outage),
 
@@ -448,16 +448,19 @@ impl<'a> Hints<'a> {
             self.restart(&wait.nodes)
         }
     }
-}
 
-fn limit(error: &LimitError) -> &'static str {
-    match error {
-        LimitError::Key { .. } => "choose another key",
-        LimitError::Value { .. } => "raise `--max-value` (up to 16MiB), or split the value",
-        LimitError::Transaction { .. } => "split it into smaller transactions",
-        LimitError::Label { .. }
-        | LimitError::UnportableLabel { .. }
-        | LimitError::ReservedLabel => "choose another name",
+    fn limit(&self, error: &LimitError) -> &'static str {
+        match error {
+            LimitError::Key { .. } => "choose another key",
+            LimitError::Value { .. } if matches!(self.target, Target::Client | Target::Node) => {
+                "raise `--max-value` (up to 16MiB) on the nodes, or split the value"
+            }
+            LimitError::Value { .. } => "raise `--max-value` (up to 16MiB), or split the value",
+            LimitError::Transaction { .. } => "split it into smaller transactions",
+            LimitError::Label { .. }
+            | LimitError::UnportableLabel { .. }
+            | LimitError::ReservedLabel => "choose another name",
+        }
     }
 }
 

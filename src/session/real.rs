@@ -139,6 +139,10 @@ impl CommandBackend for EngineCluster {
         self.send_together(requests)
     }
 
+    fn max_loaded_value(&mut self) -> usize {
+        self.nodes_max_value().unwrap_or_else(|| self.max_value())
+    }
+
     /// A read at the level of the puts writes back to as many replicas as they would reach.
     fn skipping_level(&mut self, level: Option<Level>) -> Option<Level> {
         self.majority_level(level)

@@ -72,7 +72,7 @@ impl Load<'_> {
         file: &ParsedFile,
     ) -> Result<(), CommandError> {
         let copies = backend.simulator().map_or(0, |cluster| cluster.config().replicas);
-        let refusal = file.refusal(backend.max_value(), copies.into());
+        let refusal = file.refusal(backend.max_loaded_value(), copies.into());
         match refusal.map_err(|error| self.spool_error(&error, 0))? {
             None => Ok(()),
             Some(Refusal {

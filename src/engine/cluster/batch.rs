@@ -89,6 +89,11 @@ impl EngineCluster {
         if self.own_nodes()?.is_majority(level) { Some(level) } else { None }
     }
 
+    /// Asks the nodes for their limit on values, if the store is kvsim.
+    pub(crate) fn nodes_max_value(&mut self) -> Option<usize> {
+        self.own_nodes()?.max_value()
+    }
+
     /// Begins or ends a `dump`.
     pub(crate) fn set_dumping(&mut self, is_on: bool) {
         self.client.set_dumping(is_on);

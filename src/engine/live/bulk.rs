@@ -96,6 +96,8 @@ pub(crate) enum Inquiry {
         ranges: Vec<TokenRange>,
         after: Option<Key>,
     },
+    /// The size of the largest value that the node takes.
+    MaxValue,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -108,6 +110,7 @@ pub(crate) enum Finding {
         keys: Vec<KeyListing>,
         has_more: bool,
     },
+    MaxValue(usize),
 }
 
 /// The digests of ranges, up to some token. A range is named by its index in the inquiry.
@@ -150,6 +153,7 @@ impl Inquiry {
             Inquiry::Digests { ranges, .. } | Inquiry::Keys { ranges, .. } => {
                 wire::are_valid_ranges(ranges)
             }
+            Inquiry::MaxValue => true,
         }
     }
 }

@@ -22,6 +22,21 @@ impl LiveClient {
         self.http.send_all(requests.collect())
     }
 
+    /// Returns the size of the largest value that all responding nodes take, if any responds.
+    pub(crate) fn max_value(&mut self) -> Option<usize> {
+        let mut nodes = self.routing.nodes();
+        nodes.retain(|node| !self.is_silent(node));
+        let inquiries = nodes.iter().map(|node| (node, Inquiry::MaxValue)).collect();
+        let mut limits = Vec::new();
+        let result = self.read_pages(inquiries, |_, _, finding| {
+            let Finding::MaxValue(limit) = finding else { return Page::Invalid };
+            limits.push(limit);
+            Page::Last
+        });
+        // The requests that follow meet the same error, and report it.
+        result.ok().and(limits.into_iter().min())
+    }
+
     /// Reads page after page from each node. `on_page` gets the node's index in `inquiries` and its
     /// finding, and advances the inquiry.
     ///

@@ -169,6 +169,18 @@ fn ballots_of_a_load_are_no_tombstones() {
 }
 
 #[test]
+fn value_above_the_limit_of_the_nodes_loads_nothing() {
+    let scene = Scene::new(1, 0);
+    let rows = (1..=600).map(row).collect::<String>() + "large\t" + &"x".repeat((1 << 20) + 1);
+    fs::write(scene.folder.path().join("rows.tsv"), rows).unwrap();
+
+    let message = text(&scene.command("load rows.tsv").output().unwrap().stderr);
+    assert!(message.contains("line 601 of rows.tsv"), "{message}");
+    assert!(message.contains("`--max-value` (up to 16MiB) on the nodes"), "{message}");
+    assert_eq!(get(scene.nodes[0], &key(1)), None);
+}
+
+#[test]
 fn load_below_a_majority_needs_none() {
     let mut scene = Scene::new(2, 600);
     scene.world.kill(scene.nodes[1]);

@@ -47,6 +47,7 @@ impl Table {
         };
         Some(match inquiry {
             Inquiry::Entries { .. } => Finding::Entries(None),
+            Inquiry::MaxValue => Finding::MaxValue(1 << 20),
             Inquiry::Digests { ranges, from } => {
                 let middle = Token(1 << 63);
                 let mut page = DigestPage::default();

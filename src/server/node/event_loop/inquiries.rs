@@ -24,6 +24,7 @@ impl NodeLoop {
                 let (keys, has_more) = store.list(&ranges, after.as_ref(), PAGE_KEYS, now.wall);
                 Finding::Keys { keys, has_more }
             }
+            Inquiry::MaxValue => Finding::MaxValue(self.dir.settings.config.max_value),
         }
     }
 
