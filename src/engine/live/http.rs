@@ -267,10 +267,9 @@ impl HttpClient {
         &self,
         requests: Vec<(&NodeAddr, NodeRequest, Duration)>,
     ) -> Vec<Result<NodeResponse, NoResponse>> {
-        let started = self.now();
         let (sender, receiver) = channel();
         let mut workers = self.workers.borrow_mut();
-        let deadlines: Vec<_> = requests.iter().map(|(.., timeout)| started + *timeout).collect();
+        let timeouts: Vec<_> = requests.iter().map(|(.., timeout)| *timeout).collect();
 
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
             let sender = sender.clone();
@@ -285,20 +284,23 @@ impl HttpClient {
             }
         }
 
-        // Wait until the latest deadline among the requests that have no result yet.
-        let mut results: Vec<Option<_>> = deadlines.iter().map(|_| None).collect();
+        // Wait for the longest timeout among the requests that have no result yet.
+        let mut results: Vec<Option<_>> = timeouts.iter().map(|_| None).collect();
+        let mut waited = Duration::ZERO;
         loop {
             let pending = (0..results.len()).filter(|index| results[*index].is_none());
-            let Some(deadline) = pending.map(|index| deadlines[index]).max() else { break };
-            if self.now() >= deadline || self.is_interrupted() {
+            let Some(timeout) = pending.map(|index| timeouts[index]).max() else { break };
+            if waited >= timeout || self.is_interrupted() {
                 break;
             }
 
             // Ctrl-C only sets a flag and does not wake this thread, so each wait is short.
-            let wait = deadline.since(self.now()).min(INTERRUPT_CHECK).into();
-            if let Ok((index, result)) = receiver.recv_timeout(wait) {
+            let started = self.now();
+            let wait = (timeout - waited).min(INTERRUPT_CHECK);
+            if let Ok((index, result)) = receiver.recv_timeout(wait.into()) {
                 results[index] = Some(result);
             }
+            waited += self.now().since(started).min(LONGEST_CHECK);
         }
 
         // Close the connections of abandoned requests before returning. Otherwise a slow node could
@@ -412,6 +414,8 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 pub(crate) const CLIENT_NAME: &str = "kvsim-client";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
+/// If one such wait takes longer, this process was suspended, which is no fault of a node.
+const LONGEST_CHECK: Duration = Duration::from_millis(100);
 /// A client keeps a thread and a connection for each node, up to this number.
 const MAX_IDLE_NODES: usize = 32;
 /// A worker's timeout for each step of a request. It is longer than the ring change timeout.

@@ -181,6 +181,19 @@ fn value_above_the_limit_of_the_nodes_loads_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn suspended_client_blames_no_node() {
+    let scene = Scene::new(1, ROWS);
+    let mut load = client(&scene.nodes, &["--timeout", "4s", "-c", "load rows.tsv"]);
+    load.current_dir(&scene.folder).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let load = Frozen::once(load, || get(scene.nodes[0], &key(1)).is_some());
+    // Longer than the client waits for a response.
+    pause(5_500);
+    let output = load.finish();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn load_below_a_majority_needs_none() {
     let mut scene = Scene::new(2, 600);
     scene.world.kill(scene.nodes[1]);
