@@ -126,18 +126,19 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
     finish_report(client, request, report, clock.elapsed())
 }
 
-/// Sets the report's duration. Fails if an `only_if_absent` put found a conflicting value.
+/// Sets the report's duration. Fails if an `only_if_absent` put found a conflicting value. For a
+/// put, `existed` then means that the store had the value, and nothing was written.
 fn finish_report(
     client: &mut dyn Client,
     request: &Request,
     mut report: OpReport,
     took: Duration,
 ) -> Result<OpReport, Error> {
-    if let (KeyAction::Put(value), OpReport::Written(written)) = (request.action, &report)
-        && request.only_if_absent
-        && written.existed
-    {
-        check_same(client, request, value)?;
+    if let (KeyAction::Put(value), OpReport::Written(written)) = (request.action, &mut report) {
+        written.existed &= request.only_if_absent;
+        if written.existed {
+            check_same(client, request, value)?;
+        }
     }
 
     match &mut report {

@@ -176,7 +176,12 @@ impl PutWindow {
         };
         for (BatchedPut { number, rows }, reply) in puts.into_iter().zip(replies) {
             match reply {
-                Ok(report) => self.acknowledge(rows, report.into_written().took.into()),
+                Ok(report) => {
+                    let written = report.into_written();
+                    // A row that the store had already keeps its TTL.
+                    let ttls = if written.existed { 0 } else { rows.ttls };
+                    self.acknowledge(Rows { ttls, ..rows }, written.took.into());
+                }
                 Err(error) => {
                     let cause = Hints::new(backend).diagnose(&error).into();
                     return Err(FailedPut { number, last_sent: last_sent.max(number), cause });

@@ -33,6 +33,7 @@ fn batch_works_with_a_low_file_limit() {
 fn etcd_loads_in_transactions() {
     let server = Server::etcd("etcd", "http", "");
     refuses_a_foreign_value(&server);
+    repeated_row_keeps_its_ttl(&server);
     let revision = || {
         server.post("kv/txn", &json!({}))["header"]["revision"]
             .as_str()
@@ -50,11 +51,25 @@ fn etcd_loads_in_transactions() {
 fn redis_loads_in_pipelines() {
     let nodes = redis_cluster();
     refuses_a_foreign_value(&nodes[0]);
+    repeated_row_keeps_its_ttl(&nodes[0]);
 
     let (primary, _replica) = replicated("");
     write_keys(&primary);
     assert_eq!(primary.run("load keys.tsv --consistency all").codes(), [""; 0]);
     assert!(primary.cli("INFO commandstats").contains("cmdstat_wait:calls=2,"));
+}
+
+fn repeated_row_keeps_its_ttl(server: &Server) {
+    fs::write(server.folder.path().join("ttl.tsv"), "\t\"a\"\t\"1\"\tttl=1h\n").unwrap();
+    let restarts_ttl = |load: &str| {
+        let mut kvsim = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        kvsim.args(["--connect", &server.url, "--timeout", PATIENT, "-c", load]);
+        let output = kvsim.current_dir(&server.folder).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap().contains("counts from now")
+    };
+    let loads = ["load ttl.tsv", "load ttl.tsv", "load ttl.tsv --overwrite"];
+    assert_eq!(loads.map(restarts_ttl), [true, false, true]);
 }
 
 fn refuses_a_foreign_value(server: &Server) {
