@@ -275,7 +275,7 @@ fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
     }
     if missing > 0 {
         out.line(&format!(
-            "Left out {} that expired, were deleted, or were not replicated yet.",
+            "Left out {}: expired, deleted, or not replicated yet.",
             counted(missing, "key")
         ));
     }
