@@ -39,12 +39,9 @@ impl ReplicaAccess for World {
 
     fn ask(&mut self, questions: BTreeMap<NodeId, Vec<Question>>) -> BTreeMap<NodeId, Answers> {
         let epoch = self.topology.epoch();
-        let mut answers = BTreeMap::new();
-        for (id, questions) in questions {
-            let answer =
-                self.step_node(id, |node, now| node.answer(now, epoch, questions, || false));
-            answers.extend(answer.flatten().map(|answer| (id, answer)));
-        }
-        answers
+        let answers = self.read_nodes(questions, |node, now, questions| {
+            node.answer(now, epoch, questions, || false)
+        });
+        answers.into_iter().filter_map(|(id, answers)| Some((id, answers?))).collect()
     }
 }

@@ -10,12 +10,15 @@
 //! `send` gives each message a serial `number`, by which the observers follow it. Commits and
 //! timers carry the `generation` of their process, so that they do nothing after a restart.
 
+use std::collections::BTreeMap;
+
 use kvsim_core::node::{Durability, Node, Now};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, NodeId, Time};
+use rayon::prelude::*;
 
 use super::event::SimEvent;
 use super::network::{MessageFate, Traffic, scale};
@@ -37,6 +40,35 @@ impl World {
         let result = self.hosts.process_mut(id).map(|process| act(&mut process.node, &now));
         self.expose_reads(id, false);
         result
+    }
+
+    /// Like [`World::step_node`], for several nodes that only read, each with its own input. Omits
+    /// the nodes that are down.
+    pub(crate) fn read_nodes<I: Send, T: Send>(
+        &mut self,
+        inputs: BTreeMap<NodeId, I>,
+        read: impl Fn(&Node, &Now, I) -> T + Sync,
+    ) -> BTreeMap<NodeId, T> {
+        let ids: Vec<NodeId> = inputs.keys().copied().collect();
+        ids.iter().for_each(|id| self.expose_reads(*id, true));
+
+        let with_time = |(id, input)| (id, (self.time_at(id), input));
+        let mut inputs: BTreeMap<_, _> = inputs.into_iter().map(with_time).collect();
+        let readers = self.hosts.nodes_mut().filter_map(|node| {
+            let id = node.replica().id();
+            inputs.remove(&id).map(|(now, input)| (id, node, now, input))
+        });
+        let readers: Vec<_> = readers.collect();
+        let read = |(id, node, now, input): (_, &mut Node, _, _)| (id, read(node, &now, input));
+        // A simulated disk numbers its steps, so there the order must be fixed.
+        let results = if self.dir.directory.is_locked() {
+            readers.into_par_iter().map(read).collect()
+        } else {
+            readers.into_iter().map(read).collect()
+        };
+
+        ids.iter().for_each(|id| self.expose_reads(*id, false));
+        results
     }
 
     /// Schedules the next commit and the next timer of a node whose outputs have all been carried

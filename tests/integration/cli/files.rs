@@ -273,6 +273,23 @@ fn dump_that_fails_halfway_fails_there_in_a_replay() {
     assert!(text(&output.stdout).contains("with the same errors"), "{output:?}");
 }
 
+/// Real logs are read side by side, and those in memory one after another.
+#[test]
+fn dump_of_a_directory_equals_that_in_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let miss = "kill node3; put key7 new --via node1; kill node1; restart node3";
+    let script = format!("fill 2000; advance 1s; {miss}; dump -");
+    let dump = |place| {
+        let output = kvsim(folder.path()).args([place, "-c", &script]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let text = text(&output.stdout);
+        text.lines().filter(|line| line.contains('\t')).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let lines = dump("--data-dir=data");
+    assert!(lines.len() == 2000 && lines.contains(&"key7\tnew".to_owned()), "{lines:?}");
+    assert_eq!(lines, dump("--ephemeral"));
+}
+
 /// The replica that is up has missed every key, so no read fails.
 #[test]
 fn dump_refuses_without_a_read_quorum() {
