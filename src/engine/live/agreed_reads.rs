@@ -8,7 +8,6 @@ use kvsim_core::types::{Key, Level, NodeId};
 use kvsim_sim::api::Error;
 
 use super::bulk::{Finding, Inquiry, MAX_QUESTIONS};
-use super::inquiries::finding;
 use super::{LiveClient, NodeAddr, REFRESH_INTERVAL};
 
 impl LiveClient {
@@ -29,12 +28,12 @@ impl LiveClient {
         let question = |key: &Key| Question { key: key.clone(), wants_entry: true };
         let questions = keys.iter().take(MAX_QUESTIONS).map(question).collect();
         let inquiry = Inquiry::Entries { epoch: self.routing.epoch, questions };
-        let response = match self.inquire(&[(&node, inquiry)]).remove(0) {
-            Ok(response) => response,
+        let finding = match self.inquire(&[(&node, inquiry)]).remove(0) {
+            Ok(finding) => finding,
             Err(failure) => return Err(self.all_silent(&vec![(node, failure)])),
         };
 
-        let mut reads = match (finding(&response), self.routing.member(name)) {
+        let mut reads = match (finding, self.routing.member(name)) {
             (Ok(Finding::Entries(Some(answers))), Some(member)) => {
                 answers.into_reads(member.id).take(keys.len()).collect()
             }
@@ -73,7 +72,7 @@ impl ReplicaAccess for LiveClient {
             if self.observe(node, response.as_ref().err()) && has_response {
                 self.notes.push(format!("{node} did not respond, so other nodes were asked"));
             }
-            match response.map(|response| finding(&response)) {
+            match response {
                 Ok(Ok(Finding::Entries(Some(found)))) => _ = answers.insert(*id, found),
                 // It may be recovering, or have another ring. Others can take its place.
                 Ok(_) => _ = self.declining.insert(*id, self.http.now() + REFRESH_INTERVAL),

@@ -267,6 +267,16 @@ impl HttpClient {
         &self,
         requests: Vec<(&NodeAddr, NodeRequest, Duration)>,
     ) -> Vec<Result<NodeResponse, NoResponse>> {
+        self.send_and_decode(requests, |response| response)
+    }
+
+    /// Like [`HttpClient::send_all`], but the thread that receives a response also decodes it,
+    /// while other nodes are still at work.
+    pub fn send_and_decode<T: Send + 'static>(
+        &self,
+        requests: Vec<(&NodeAddr, NodeRequest, Duration)>,
+        decode: fn(NodeResponse) -> T,
+    ) -> Vec<Result<T, NoResponse>> {
         let (sender, receiver) = channel();
         let mut workers = self.workers.borrow_mut();
         let timeouts: Vec<_> = requests.iter().map(|(.., timeout)| *timeout).collect();
@@ -277,7 +287,7 @@ impl HttpClient {
             let request = request.connecting_within(timeout);
             if !self.is_interrupted() {
                 workers.run(index, move |agent| {
-                    let result = send_once(agent, &node, &request);
+                    let result = send_once(agent, &node, &request).map(decode);
                     // The receiver is gone after a timeout or Ctrl-C.
                     let _ = sender.send((index, result));
                 });

@@ -1,5 +1,7 @@
 //! Sends [inquiries](Inquiry) to several nodes at once, so that silent nodes share one timeout.
 
+use std::fmt::Display;
+
 use kvsim_core::storage::StorageError;
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
@@ -11,15 +13,15 @@ use super::{LiveClient, NodeAddr, unanswered};
 pub(super) type Failures = Vec<(NodeAddr, NoResponse)>;
 
 impl LiveClient {
-    /// Returns each node's response, in order.
+    /// Returns each node's finding or refusal, in order.
     pub(super) fn inquire(
         &self,
         inquiries: &[(&NodeAddr, Inquiry)],
-    ) -> Vec<Result<NodeResponse, NoResponse>> {
+    ) -> Vec<Result<Result<Finding, Error>, NoResponse>> {
         let requests = inquiries.iter().map(|(node, inquiry)| {
             (*node, NodeRequest::bulk(INQUIRY_PATH, inquiry), self.timeout_for(node))
         });
-        self.http.send_all(requests.collect())
+        self.http.send_and_decode(requests.collect(), finding)
     }
 
     /// Returns the size of the largest value that all responding nodes take, if any responds.
@@ -61,13 +63,15 @@ impl LiveClient {
                 self.observe(node, response.as_ref().err());
                 match response {
                     Err(failure) => failures.push((node.clone(), failure)),
-                    Ok(response) => match on_page(index, &mut inquiry, finding(&response)?) {
+                    Ok(finding) => match on_page(index, &mut inquiry, finding?) {
                         Page::Last => {}
                         Page::HasNext => {
                             open.push((node, inquiry));
                             indexes.push(index);
                         }
-                        Page::Invalid => return Err(other_version(&response)),
+                        Page::Invalid => {
+                            return Err(other_version(node, "its answer does not fit"));
+                        }
                     },
                 }
             }
@@ -91,16 +95,17 @@ pub(super) enum Page {
     Invalid,
 }
 
-pub(super) fn finding(response: &NodeResponse) -> Result<Finding, Error> {
+fn finding(response: NodeResponse) -> Result<Finding, Error> {
     if response.status >= 500 {
         return Err(response.error());
     }
     let finding = if response.is_success() { bulk::decode(&response.body) } else { None };
-    finding.ok_or_else(|| other_version(response))
+    let NodeResponse { sender, status, .. } = response;
+    finding.ok_or_else(|| other_version(&sender, &format!("HTTP status {status}")))
 }
 
-fn other_version(NodeResponse { sender, status, .. }: &NodeResponse) -> Error {
-    let message = format!("{sender} does not list its keys as expected (HTTP status {status})");
+fn other_version(node: &impl Display, sign: &str) -> Error {
+    let message = format!("{node} does not list its keys as expected ({sign})");
     let hint = "run the same version of kvsim on the client and all nodes";
     Error::External(Diagnostic::new(ErrorCode::Unknown, message).hint(hint))
 }
