@@ -70,7 +70,7 @@ impl ReplicaAccess for LiveClient {
         let has_response = responses.iter().any(Result::is_ok);
         for ((id, node), response) in nodes.iter().zip(responses) {
             if self.observe(node, response.as_ref().err()) && has_response {
-                self.notes.push(format!("{node} did not respond, so other nodes were asked"));
+                self.note_left_out(node);
             }
             match response {
                 Ok(Ok(Finding::Entries(Some(found)))) => _ = answers.insert(*id, found),

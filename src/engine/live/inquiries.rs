@@ -36,7 +36,14 @@ impl LiveClient {
             Page::Last
         });
         // The requests that follow meet the same error, and report it.
-        result.ok().and(limits.into_iter().min())
+        let (failures, limit) = result.ok().zip(limits.into_iter().min())?;
+        // Those requests will avoid a silent node without a word.
+        failures.iter().for_each(|(node, _)| self.note_left_out(node));
+        Some(limit)
+    }
+
+    pub(super) fn note_left_out(&mut self, node: &NodeAddr) {
+        self.notes.push(format!("{node} did not respond, so other nodes were asked"));
     }
 
     /// Reads page after page from each node. `on_page` gets the node's index in `inquiries` and its

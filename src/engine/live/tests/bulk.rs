@@ -20,6 +20,7 @@ struct Table {
     listed: usize,
     digests: u64,
     breaks_off_listings: bool,
+    withholds_its_limit: bool,
 }
 
 type SharedTable = Arc<Mutex<Table>>;
@@ -47,6 +48,7 @@ impl Table {
         };
         Some(match inquiry {
             Inquiry::Entries { .. } => Finding::Entries(None),
+            Inquiry::MaxValue if self.withholds_its_limit => return None,
             Inquiry::MaxValue => Finding::MaxValue(1 << 20),
             Inquiry::Digests { ranges, from } => {
                 let middle = Token(1 << 63);
@@ -209,6 +211,16 @@ fn others_list_the_share_of_a_node_that_fails() {
     tables[1].lock().unwrap().breaks_off_listings = true;
     let scanned = cluster(&tables).scan().unwrap();
     assert_eq!((scanned.found.len(), scanned.skipped), (100, vec!["b".to_owned()]));
+}
+
+#[test]
+fn node_that_falls_silent_before_a_load_is_named() {
+    let tables = [table([]), table([])];
+    tables[1].lock().unwrap().withholds_its_limit = true;
+    let mut client = cluster(&tables);
+    assert_eq!(client.max_value(), Some(1 << 20));
+    let b = client.routing.nodes().remove(1);
+    assert_eq!(client.take_notes(), [format!("{b} did not respond, so other nodes were asked")]);
 }
 
 #[test]
