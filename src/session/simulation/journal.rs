@@ -23,6 +23,7 @@ use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::{ClusterConfig, Spoils};
 
 use super::narration::Narration;
+use crate::command::grammar::SimulatorCommand;
 use crate::command::numbers::counted;
 use crate::command::{Command, CommandError, Effect, InputSpool, KeptFile, escape};
 use crate::session::input::{LostStep, Typed, entered_by};
@@ -304,6 +305,22 @@ impl Entry {
         let Outcome { began, ended, .. } = self.outcome;
         let is_stopped = self.stop == Some(Stop::After(ended.since(began)));
         if is_stopped { Some(ended) } else { None }
+    }
+
+    /// Returns true if Ctrl-C has stopped the command.
+    pub fn was_interrupted(&self) -> bool {
+        matches!(self.stop, Some(Stop::Poll(_)))
+    }
+
+    /// Returns the time that has passed, if this is a wait that Ctrl-C has stopped.
+    pub fn interrupted_wait(&self) -> Option<Duration> {
+        use SimulatorCommand::{Advance, GoTo, WaitFailover};
+        let is_wait = matches!(
+            self.action,
+            Action::Execute(Command::Simulator(Advance { .. } | GoTo { .. } | WaitFailover), _)
+        );
+        let Outcome { began, ended, .. } = self.outcome;
+        if is_wait && self.was_interrupted() { Some(ended.since(began)) } else { None }
     }
 
     /// Returns the configuration that results from this entry, if it is a change of shape.

@@ -20,7 +20,7 @@ use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::Simulation;
-use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, Stop};
+use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB};
 use crate::command::numbers::duration_literal;
 use crate::command::{escape, paths, settings};
 use crate::session::save::SavedScript;
@@ -112,6 +112,9 @@ fn line(entry: &Entry) -> Option<String> {
     if has_failed_without_effect {
         return None;
     }
+    if let Some(duration) = entry.interrupted_wait() {
+        return Some(format!("advance {}", duration_literal(duration)));
+    }
     match &entry.action {
         Action::Nothing => None,
         Action::Execute(..) | Action::Reshape(_) => Some(entry.text().to_owned()),
@@ -135,8 +138,7 @@ fn line(entry: &Entry) -> Option<String> {
 fn caveat(entry: &Entry) -> Option<String> {
     let Action::Execute(command, _) = &entry.action else { return None };
     let problem = match command.written_file() {
-        // The user pressed Ctrl-C.
-        _ if matches!(entry.stop, Some(Stop::Poll(_))) => {
+        _ if entry.was_interrupted() && entry.interrupted_wait().is_none() => {
             "was stopped, and the script runs it to its end"
         }
         Some(path) if paths::is_stream(path) => return None,

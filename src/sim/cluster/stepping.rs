@@ -62,6 +62,10 @@ impl Cluster {
         self.world.expect_time(until);
         while self.world.queue.has_event_by(until) {
             if self.is_interrupted() {
+                // After Ctrl-C, finish this instant, so that a shorter `advance` does the same.
+                if !matches!(self.interrupt.planned, Some(ReplayPoint::Time(_))) {
+                    self.advance_part(self.world.now);
+                }
                 return self.world.end_wait();
             }
             self.step();

@@ -44,6 +44,25 @@ fn every_stopped_command_can_be_replayed() {
     }
 }
 
+#[test]
+fn script_repeats_a_stopped_wait_exactly() {
+    for (line, chance) in [("advance 1000h", 500), ("goto 1000h", 77), ("wait failover", 3)] {
+        let mut world = World::new();
+        // Many events share an instant, and Ctrl-C comes between two of them.
+        world.run_all(&["latency const:1", "clients 5 --keys 5"]);
+        world.cluster().session().interrupt_after(chance);
+        world.run(line).unwrap_err();
+        world.simulation.interrupt.set(false);
+
+        let script = script::write(&world.simulation);
+        assert!(script.caveats.is_empty() && !script.text.contains(line), "{}", script.text);
+        let mut again = World::new();
+        again.run_all(&script.text.lines().filter(|it| !it.starts_with('#')).collect::<Vec<_>>());
+        let hash = |world: &mut World| world.cluster().inspect().event_hash();
+        assert_eq!(hash(&mut again), hash(&mut world), "{}", script.text);
+    }
+}
+
 /// Only the recovery of a long log looks for Ctrl-C.
 #[test]
 #[ignore = "slow"]
