@@ -1,7 +1,7 @@
 //! The table of measures.
 
 use kvsim_core::protocol::hints::HintOutcome;
-use kvsim_core::types::Duration;
+use kvsim_core::types::{Duration, TokenRange};
 use kvsim_sim::api::{CacheReads, InFlightReport, OperationKind};
 
 use super::{Measure, Period, Reading, Role, Sample, Unit};
@@ -303,6 +303,15 @@ pub static MEASURES: &[Measure] = &[
         "The copies that all completed joins and removals moved.",
         |run| run.cluster.inspect().reactions().copies_moved.map(|copies| copies as f64),
     ),
+    gauge(
+        "tombstones",
+        "tombstones",
+        "The copies of deleted or expired keys on running nodes, until a repair purges them.",
+        tombstones,
+    ),
+    gauge("hints_waiting", "waiting hints", "The hints that are not delivered yet.", |run| {
+        Some(run.metrics().hints.pending as f64)
+    }),
 ];
 
 /// With so many requests, a share has a standard error of at most five points.
@@ -382,6 +391,14 @@ fn percentage(part: u64, whole: u64) -> Option<f64> {
 fn succeeded(run: &Reading, kinds: &[OperationKind]) -> u64 {
     let selected = run.metrics().operations.iter().filter(|it| kinds.contains(&it.kind));
     selected.map(|metrics| metrics.ok).sum()
+}
+
+/// Asks the digests, because a store's own count includes purged tombstones until a compaction.
+fn tombstones(run: &Reading) -> Option<f64> {
+    let world = run.cluster.world_view();
+    let stores = world.hosts.ids().filter_map(|id| world.hosts.store(*id));
+    let digests = stores.flat_map(|store| store.digests(&[[TokenRange::ALL]], world.now));
+    Some(digests.map(|digest| digest.deleted()).sum::<u64>() as f64)
 }
 
 /// Counts the commits in flight whose coordinator has died after a replica stored one of their

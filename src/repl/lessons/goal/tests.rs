@@ -169,6 +169,16 @@ fn last_read_can_differ_from_the_newest_value() {
 }
 
 #[test]
+fn tombstones_and_hints_wait_for_a_node() {
+    let mut trial = Trial::new(3, "put a 1");
+    assert!(trial.meets("tombstones = 0") && trial.meets("hints_waiting = 0"));
+    trial.run("kill node3; del a; advance 3s");
+    assert!(trial.meets("tombstones = 2") && trial.meets("hints_waiting = 1"));
+    trial.run("restart node3; advance 3s; repair; advance 1s");
+    assert!(trial.meets("tombstones = 0") && trial.meets("hints_waiting = 0"));
+}
+
+#[test]
 fn small_side_keeps_its_term() {
     let mut trial = Trial::new(5, "");
     assert!(trial.meets("reach of node1 = 5"));
