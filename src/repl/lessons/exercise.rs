@@ -1,7 +1,7 @@
 //! An exercise, and the commands that it allows.
 
 use super::ExerciseGoal;
-use crate::command::grammar;
+use crate::command::{grammar, split};
 use crate::session::input::parse_line;
 
 /// A task that is solved when the cluster reaches all goals at once.
@@ -40,30 +40,29 @@ impl AllowedCommand {
             let commands = if is_quoted { vec![part] } else { part.split([' ', ',']).collect() };
 
             for command in commands {
-                let mut words = command.split_whitespace();
-                let Some(name) = words.next() else { continue };
+                let words = split_words(command);
+                let Some((name, arguments)) = words.split_first() else { continue };
                 let spec = grammar::find(name).ok_or(format!("there is no command '{name}'"))?;
-                let arguments = words.map(str::to_owned).collect();
-                allowed.push(AllowedCommand { name: spec.name, arguments });
+                allowed.push(AllowedCommand { name: spec.name, arguments: arguments.to_vec() });
             }
         }
         Ok(allowed)
     }
 
-    fn accepts(&self, name: &str, arguments: &[&str]) -> bool {
+    fn accepts(&self, name: &str, arguments: &[String]) -> bool {
         if self.name != name {
             return false;
         }
         if self.arguments.is_empty() {
             return true;
         }
-        if self.arguments.len() != arguments.len() {
+        let [expected, actual] = [&self.arguments, arguments].map(|it| in_fixed_order(name, it));
+        if expected.len() != actual.len() {
             return false;
         }
 
         let is_wildcard = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
-        let mut pairs = self.arguments.iter().zip(arguments);
-        pairs.all(|(expected, actual)| {
+        expected.into_iter().zip(actual).all(|(expected, actual)| {
             expected == actual || (is_wildcard(expected) && !actual.starts_with("--"))
         })
     }
@@ -85,9 +84,45 @@ impl AllowedCommand {
     }
 }
 
+/// Returns the words of a command as they are typed. A quoted text is one word.
+pub(super) fn split_words(command: &str) -> Vec<String> {
+    match split::statements(command.as_bytes()).map(|statements| statements.flatten().next()) {
+        Ok(Some(statement)) => statement.words.iter().map(|word| word.as_typed().into()).collect(),
+        _ => command.split_whitespace().map(str::to_owned).collect(),
+    }
+}
+
+/// Moves the flags of the command `name` behind its other arguments, and sorts them. Each keeps its
+/// value, as a word of its own.
+fn in_fixed_order<'a>(name: &str, arguments: &'a [String]) -> Vec<&'a str> {
+    let known = grammar::find(name).map_or(&[][..], |spec| spec.flags);
+    let mut words = arguments.iter().map(String::as_str);
+    let mut ordered = Vec::new();
+    let mut flags = Vec::new();
+    while let Some(word) = words.next() {
+        let (start, attached) = word.split_once('=').map_or((word, None), |(a, b)| (a, Some(b)));
+        match known.iter().find(|flag| flag.name == start) {
+            Some(flag) if flag.value.is_some() => {
+                flags.push((start, attached.or_else(|| words.next())))
+            }
+            Some(_) => flags.push((word, None)),
+            // No word after `--` is a flag.
+            None if word == "--" => ordered.extend(words.by_ref()),
+            None => ordered.push(word),
+        }
+    }
+
+    flags.sort_by_key(|(name, _)| *name);
+    for (name, value) in flags {
+        ordered.push(name);
+        ordered.extend(value);
+    }
+    ordered
+}
+
 impl Exercise {
     /// Returns true if the command `name` may change the cluster with these arguments.
-    pub(crate) fn allows(&self, name: &str, arguments: &[&str]) -> bool {
+    pub(crate) fn allows(&self, name: &str, arguments: &[String]) -> bool {
         self.allowed.is_empty()
             || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
     }

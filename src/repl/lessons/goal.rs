@@ -8,6 +8,8 @@ mod subject;
 
 use std::cmp::Ordering;
 
+use kvsim_sim::cluster::Cluster;
+
 pub(crate) use self::baseline::Baseline;
 use self::subject::{Subject, Value};
 use crate::session::simulation::Simulation;
@@ -58,8 +60,7 @@ impl ExerciseGoal {
         let comparison = Comparison::parse(comparison).ok_or(BAD_GOAL)?;
         let subject = Subject::parse(subject_words)?;
         let target = subject.parse_target(typed_target)?;
-        if target.number.is_none() && !matches!(comparison, Comparison::Equal | Comparison::Unequal)
-        {
+        if comparison.needs_order() && !subject.has_order(&target) {
             return Err(format!("'{typed_target}' is a word, so compare it with `=` or `!=`"));
         }
 
@@ -72,8 +73,10 @@ impl ExerciseGoal {
 
     /// Checks the goal against the cluster.
     pub(crate) fn status(&self, simulation: &Simulation, baseline: &Baseline) -> GoalStatus {
-        let (is_met, detail) = match self.subject.read(simulation, baseline) {
-            Ok(value) if self.is_met_by(&value) => (true, None),
+        let cluster = simulation.cluster();
+        let last_change = simulation.time_of_last_change();
+        let (is_met, detail) = match self.subject.read(cluster, last_change, baseline) {
+            Ok(value) if self.is_met_by(&value, cluster) => (true, None),
             // For a count of 0 or a yes-or-no goal, the unticked checkbox says enough.
             Ok(value) if self.subject.is_yes_or_no() || value.text == "0" => (false, None),
             Ok(value) => (false, Some(format!("now {}", value.text))),
@@ -87,8 +90,9 @@ impl ExerciseGoal {
         GoalStatus { text, is_met }
     }
 
-    fn is_met_by(&self, value: &Value) -> bool {
-        match (value.number, self.target.number) {
+    fn is_met_by(&self, value: &Value, cluster: &Cluster) -> bool {
+        let number = |value| self.subject.number_of(value, cluster);
+        match (number(value), number(&self.target)) {
             (Some(value), Some(target)) => self.comparison.accepts(value.total_cmp(&target)),
             // A word, such as `off`, is neither more nor less than anything.
             _ if value.text == self.target.text => self.comparison == Comparison::Equal,
@@ -108,6 +112,10 @@ impl Comparison {
             ">=" => Comparison::AtLeast,
             _ => return None,
         })
+    }
+
+    fn needs_order(self) -> bool {
+        !matches!(self, Comparison::Equal | Comparison::Unequal)
     }
 
     /// Returns true if this ordering of a value and the target meets the goal.

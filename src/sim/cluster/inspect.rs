@@ -15,7 +15,7 @@ use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 use kvsim_core::storage::wal::{WalFollower, WalProgress};
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Key, Level, NodeId, Value};
+use kvsim_core::types::{Key, Level, NodeId, Time, Value};
 
 use super::change::ChangeLog;
 use super::change::progress::no_leader_reason;
@@ -546,6 +546,12 @@ impl<'a> Inspector<'a> {
             history.observed = Some(self.observers.checkers.acks.anomalies.counts());
         }
         history
+    }
+
+    /// Returns what the last successful read of `key` has found, if one has begun `since`.
+    #[doc(hidden)]
+    pub fn last_read(&self, key: &[u8], since: Time) -> Option<Option<Value>> {
+        self.observers.history.recorder.last_read(key, since)
     }
 
     /// Returns the keys of the recorded requests, in byte order.

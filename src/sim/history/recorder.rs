@@ -299,6 +299,17 @@ impl HistoryRecorder {
         keys
     }
 
+    /// Returns what the last successful read of `key` has found, if one has begun `since`. Unlike
+    /// [`HistoryRecorder::history`], it leaves no key out.
+    pub(crate) fn last_read(&self, key: &[u8], since: Time) -> Option<Option<Value>> {
+        let recent = self.operations.iter().rev().take_while(|op| op.start.time >= since);
+        let mut successes = recent.filter(|op| *op.key == *key && op.outcome == OpStatus::Ok);
+        successes.find_map(|op| match &op.action {
+            Action::Read(value) => Some(value.clone()),
+            _ => None,
+        })
+    }
+
     /// Returns the history so far. A request without a response is indeterminate.
     pub fn history(&self) -> RecordedHistory {
         let mut operations = self.operations.clone();

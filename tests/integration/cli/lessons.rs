@@ -399,6 +399,21 @@ fn exercise_can_fix_the_arguments_of_a_command() {
     }
 }
 
+#[test]
+fn allowed_form_takes_its_flags_in_any_order() {
+    let lesson = "# exercise: Write.\n# allowed: `put a VALUE --via node2 --consistency one`\n\
+                  # goal: writes = 1\n";
+    for (answer, code) in [
+        ("put a 1 --consistency one --via node2", 0),
+        ("put --via=node2 a --consistency one 'two words'", 0),
+        ("put a 1 --consistency one --via node1", 1),
+        ("put a 'x --via node2' --consistency one", 1),
+    ] {
+        let (ended, output) = mark(lesson, answer);
+        assert_eq!(ended, code, "{answer}: {output}");
+    }
+}
+
 /// The student's `goto` may stop in any phase that has intents, before the decision or after it.
 #[test]
 fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {

@@ -1,10 +1,8 @@
 //! What a goal can be about, and how each of these subjects is read from a cluster.
 
-use kvsim_core::types::{Key, Level};
+use kvsim_core::types::{Key, Level, Time};
 use kvsim_sim::api::MemberState;
-use kvsim_sim::api::stats::OpStatus;
 use kvsim_sim::cluster::Cluster;
-use kvsim_sim::history::Action;
 
 use super::{Baseline, Comparison};
 use crate::command::measures::{self, Measure, Period, Reading, Unit};
@@ -12,7 +10,6 @@ use crate::command::node_list::zone_named_by;
 use crate::command::numbers::grouped;
 use crate::command::settings::{self, Setting, SettingValue};
 use crate::command::{escape, units};
-use crate::session::simulation::Simulation;
 
 /// A property of the cluster. A node is given by its name.
 #[derive(Clone, Debug)]
@@ -132,7 +129,9 @@ impl Subject {
         let bound = format!("{} {target}", comparison.in_words());
         match self {
             Subject::Measure(measure) => format!("{}: {bound}", measure.label),
-            Subject::Setting(setting) if number.is_some() => format!("{}: {bound}", setting.name),
+            Subject::Setting(setting) if number.is_some() || comparison.needs_order() => {
+                format!("{}: {bound}", setting.name)
+            }
             Subject::Setting(setting) => format!("the setting {} {is} {target}", setting.name),
             Subject::Moved => format!("copies moved: {bound}"),
             Subject::DeclaredDead(name) => format!("nodes that believe {name} dead: {bound}"),
@@ -151,16 +150,40 @@ impl Subject {
         }
     }
 
+    /// Returns true if a value can be more or less than `target`.
+    pub fn has_order(&self, target: &Value) -> bool {
+        target.number.is_some() || self.is_level()
+    }
+
+    /// Returns the number by which a value is compared. That of a consistency level is the replicas
+    /// that it waits for, so `all` equals 3 if there are three.
+    pub fn number_of(&self, value: &Value, cluster: &Cluster) -> Option<f64> {
+        if !self.is_level() {
+            return value.number;
+        }
+        Some(units::level(&value.text)?.need(cluster.config().replicas.into()) as f64)
+    }
+
+    fn is_level(&self) -> bool {
+        matches!(self, Subject::Setting(setting) if setting.choices == Level::NAMES)
+    }
+
     pub fn is_yes_or_no(&self) -> bool {
         matches!(self, Subject::Cached { .. } | Subject::State(_))
     }
 
     /// Returns the present value. There may be none: for example the leader during an election, or
-    /// a key on a node that is down.
-    pub fn read(&self, simulation: &Simulation, baseline: &Baseline) -> Result<Value, NoValue> {
-        let cluster = simulation.cluster();
+    /// a key on a node that is down. `last_change` is the end of the last move that was no wait.
+    pub fn read(
+        &self,
+        cluster: &Cluster,
+        last_change: Time,
+        baseline: &Baseline,
+    ) -> Result<Value, NoValue> {
         let value = match self {
-            Subject::Measure(measure) => return read_measure(measure, simulation, baseline),
+            Subject::Measure(measure) => {
+                return read_measure(measure, cluster, last_change, baseline);
+            }
             Subject::Leader => {
                 let leader = cluster.inspect().leader().leader;
                 return leader.map(Value::word).ok_or(Some("no leader now".to_owned()));
@@ -240,15 +263,15 @@ impl Value {
 /// could try short intervals until one is lucky.
 fn read_measure(
     measure: &Measure,
-    simulation: &Simulation,
+    cluster: &Cluster,
+    last_change: Time,
     baseline: &Baseline,
 ) -> Result<Value, NoValue> {
-    let cluster = simulation.cluster();
     let value = baseline.since(measure, cluster).ok_or(None)?;
     // A cache of one entry must not pass with the hit rate that a large one had.
     if measure.period == Period::Clients
         && let Some(measurement) = cluster.inspect().workload().last_advance()
-        && measurement.began < simulation.time_of_last_change()
+        && measurement.began < last_change
     {
         return Err(Some("no `advance` since the last change".to_owned()));
     }
@@ -317,14 +340,8 @@ fn newest(cluster: &Cluster, key: &str) -> Option<Value> {
 }
 
 fn last_read(cluster: &Cluster, key: &str, baseline: &Baseline) -> Option<Value> {
-    let operations = cluster.inspect().history().operations;
-    let recent = operations.iter().rev().take_while(|op| op.start.time >= baseline.time);
-    let mut successes =
-        recent.filter(|op| *op.key == *key.as_bytes() && op.outcome == OpStatus::Ok);
-    successes.find_map(|op| match &op.action {
-        Action::Read(value) => Some(Value::from_bytes(value.as_deref())),
-        _ => None,
-    })
+    let value = cluster.inspect().last_read(key.as_bytes(), baseline.time)?;
+    Some(Value::from_bytes(value.as_deref()))
 }
 
 fn is_cached(cluster: &Cluster, key: &str, name: &str) -> Option<bool> {

@@ -169,6 +169,25 @@ fn last_read_can_differ_from_the_newest_value() {
 }
 
 #[test]
+fn last_read_counts_for_any_key() {
+    for setup in ["put a 1 --ttl 1h", "begin; put a 1; put b 2; commit"] {
+        let mut trial = Trial::new(3, setup);
+        trial.run("get a");
+        assert!(trial.meets("read of a = 1"), "{setup}");
+    }
+}
+
+#[test]
+fn levels_are_compared_by_their_replicas() {
+    let mut trial = Trial::new(5, "config write all");
+    for goal in ["write = 3", "write = all", "write > quorum", "read = 2", "consistency != 2"] {
+        assert!(trial.meets(goal), "{goal}");
+    }
+    trial.run("config replicas 5");
+    assert!(!trial.meets("write = 3") && trial.meets("read = 3"));
+}
+
+#[test]
 fn tombstones_and_hints_wait_for_a_node() {
     let mut trial = Trial::new(3, "put a 1");
     assert!(trial.meets("tombstones = 0") && trial.meets("hints_waiting = 0"));

@@ -3,6 +3,7 @@
 use super::Lesson;
 use crate::command::grammar::{self, JournalCommand, SimulatorCommand, TransactionCommand};
 use crate::command::{Command, Effect, ParsedCommand, UsageError};
+use crate::repl::lessons::exercise::split_words;
 use crate::session::input::{Input, Suggestions};
 
 impl Lesson {
@@ -25,8 +26,9 @@ impl Lesson {
         };
         let is_explain = name != spec.name;
         let words_of_name = if is_explain { 2 } else { 1 };
-        let arguments: Vec<&str> = text.split(' ').skip(words_of_name).collect();
-        if exercise.allows(name, &arguments) || matches!(effect, Effect::Looks | Effect::Waits) {
+        let words = split_words(text);
+        let arguments = words.get(words_of_name..).unwrap_or_default();
+        if exercise.allows(name, arguments) || matches!(effect, Effect::Looks | Effect::Waits) {
             return Ok(());
         }
 
