@@ -177,10 +177,12 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     if let Some(problem) = support::ignored_flag(subcommand, innermost(matches)) {
         return Err(problem);
     }
-    if format_of(matches) == benchmark::Format::Csv
-        && !matches!(subcommand, Some("benchmark" | "sweep"))
-    {
-        return Err("only `benchmark` and `sweep` support `--format csv`".into());
+    let has_table = match subcommand {
+        Some("lesson") => innermost(matches).contains_id("answer"),
+        other => matches!(other, Some("benchmark" | "sweep")),
+    };
+    if format_of(matches) == benchmark::Format::Csv && !has_table {
+        return Err("only `benchmark`, `sweep` and `--answer` support `--format csv`".into());
     }
     Ok(())
 }
@@ -333,9 +335,12 @@ enum CliCommand {
         /// A lesson number, or a lesson file of your own
         #[arg(value_name = "N|FILE")]
         name: Option<String>,
-        /// Grade this script, and exit with 0 if it solves every exercise, otherwise with 1
-        #[arg(long, value_name = "SCRIPT", requires = "name")]
-        answer: Option<PathBuf>,
+        /// Grade these files, and exit with 0 if each solves every exercise, otherwise with 1
+        #[arg(long, value_name = "SCRIPT", num_args = 1.., requires = "name")]
+        answer: Vec<PathBuf>,
+        /// Print the lesson without its answers, for students
+        #[arg(long, requires = "name", conflicts_with_all = ["answer", "format", "save"])]
+        handout: bool,
         #[command(flatten)]
         format: FormatFlag,
         #[command(flatten)]
@@ -504,7 +509,7 @@ impl Cli {
 
         match &self.action {
             Some(CliCommand::Lesson { name, answer, .. })
-                if save.value.is_some() && (name.is_none() || answer.is_some()) =>
+                if save.value.is_some() && (name.is_none() || !answer.is_empty()) =>
             {
                 return Err("`--save` requires a lesson, and cannot be used with `--answer`".into());
             }
@@ -543,7 +548,9 @@ impl Cli {
             {
                 "lesson"
             }
-            Some(CliCommand::Lesson { answer: Some(file), .. }) if paths::is_stream(file) => {
+            Some(CliCommand::Lesson { answer, .. })
+                if answer.iter().any(|it| paths::is_stream(it)) =>
+            {
                 "--answer"
             }
             _ => return Ok(()),

@@ -59,7 +59,7 @@ use self::lines::Script;
 pub use self::options::SessionOptions;
 pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
 pub use self::sandbox::save_seed;
-pub(crate) use self::sandbox::{demo, lesson};
+pub(crate) use self::sandbox::{demo, grade, handout, lesson};
 use self::script::Batch;
 pub(crate) use self::standalone::run_balance;
 use self::status::Flow;

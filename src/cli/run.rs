@@ -80,8 +80,15 @@ fn run_subcommand(
         CliCommand::Demo { chapter, no_pause, .. } => {
             repl::demo(chapter, !no_pause, &options(LineSource::Standard))?
         }
-        CliCommand::Lesson { name, answer, .. } => {
-            repl::lesson(name.as_deref(), answer.as_deref(), &options(LineSource::Standard))?
+        CliCommand::Lesson { name: Some(name), handout: true, .. } => {
+            repl::handout(&name, &options(LineSource::Standard))?
+        }
+        CliCommand::Lesson { name: Some(name), answer, .. } if !answer.is_empty() => {
+            let is_csv = shared.format.value == benchmark::Format::Csv;
+            repl::grade(&name, &answer, is_csv, &options(LineSource::Standard))?
+        }
+        CliCommand::Lesson { name, .. } => {
+            repl::lesson(name.as_deref(), &options(LineSource::Standard))?
         }
         CliCommand::Ui { script, port, no_open, .. } => {
             let input = match script {

@@ -132,7 +132,8 @@ pub(super) struct EphemeralFlag {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct FormatFlag {
-    /// Output format (`json` prints one object per line, and `csv` is for `benchmark` and `sweep`)
+    /// Output format (`json` prints one object per line, and `csv` is for `benchmark`, `sweep` and
+    /// `--answer`)
     #[arg(
         id = "format",
         long,

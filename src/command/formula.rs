@@ -8,6 +8,11 @@ pub(super) fn guarded(cell: &str) -> Option<String> {
     needs_guard(cell).then(|| format!("'{cell}"))
 }
 
+/// Returns a name or a sentence as a cell that a spreadsheet keeps as text, even if it is `007`.
+pub(super) fn as_text(cell: &str) -> String {
+    if needs_guard(cell) || is_number(cell) { format!("'{cell}") } else { cell.to_owned() }
+}
+
 /// Returns `cell` without its first apostrophe, if [`guarded`] would have added that.
 pub(super) fn unguarded(cell: &str) -> Option<&str> {
     cell.strip_prefix('\'').filter(|rest| needs_guard(rest))

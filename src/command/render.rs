@@ -35,6 +35,7 @@ pub(crate) use clients::{clients_sample, clients_with_plots, frequent_error};
 pub use explain::diagram;
 pub(crate) use explain::{is_same_loss, participants};
 pub(crate) use findings::Column;
+pub(crate) use grades::Gradebook;
 pub(crate) use tips::{quick_advance, tip};
 pub(crate) use verdict::{ProofDiagram, operation_label};
 pub(crate) use writer::headline;

@@ -305,14 +305,8 @@ pub enum Response {
         #[serde(skip)]
         notes: Vec<String>,
     },
-    /// `kvsim lesson --answer`, with the `missing` goals of all exercises
-    Marked {
-        solved: usize,
-        exercises: usize,
-        missing: Vec<String>,
-        results: Vec<ExerciseResult>,
-        questions: Vec<QuestionResult>,
-    },
+    /// `kvsim lesson --answer`
+    Marked(Box<Grade>),
     /// `benchmark`. It prints its wall-clock results itself.
     Benchmarked {
         ops: Option<u64>,
@@ -384,15 +378,45 @@ pub enum TransactionResponse {
     },
 }
 
+/// The grade of one student's file.
+#[derive(Debug, Default, Serialize)]
+pub struct Grade {
+    pub file: String,
+    pub solved: usize,
+    pub exercises: usize,
+    /// The unmet goals of all exercises.
+    pub missing: Vec<String>,
+    pub results: Vec<ExerciseResult>,
+    pub questions: Vec<QuestionResult>,
+    pub refused: Vec<RefusedMove>,
+    /// The answers that fit their task badly, or fit none.
+    pub warnings: Vec<String>,
+    /// The reason why the file has no results.
+    pub error: Option<String>,
+}
+
+/// A line of a student's file that was not run.
+#[derive(Debug, Serialize)]
+pub struct RefusedMove {
+    pub line: u64,
+    pub command: String,
+    pub reason: String,
+    pub hint: Option<String>,
+}
+
 /// The grade of one exercise.
 #[derive(Debug, Serialize)]
 pub struct ExerciseResult {
     pub task: String,
     pub solved: bool,
-    /// False if an earlier exercise that is not solved kept the lesson from getting here.
+    /// False if the student stopped at an earlier exercise.
     pub reached: bool,
     /// The goals that were not met.
     pub missing: Vec<String>,
+    /// True if the student's session went on without the student's moves.
+    pub skipped: bool,
+    /// True if it then played the lesson's solution, which does not count.
+    pub solution_played: bool,
 }
 
 /// The grade of one question.
@@ -515,7 +539,7 @@ impl Response {
             Response::ClientsEnded(report) => {
                 !report.has_only_failures() && report.stopped_by.is_none()
             }
-            Response::Marked { solved, exercises, .. } => solved == exercises,
+            Response::Marked(grade) => grade.error.is_none() && grade.solved == grade.exercises,
             Response::Benchmarked { succeeded, .. } => *succeeded,
             _ => true,
         }

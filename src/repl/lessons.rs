@@ -8,6 +8,7 @@
 //! Tests: `lessons/tests.rs` tries to solve each exercise in every way. In `tests/integration/cli`,
 //! see `demo.rs`, `lessons.rs` and `homework.rs`.
 
+mod answers;
 mod chapters;
 mod exercise;
 mod goal;
@@ -28,7 +29,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 pub use self::chapters::{Chapter, ChapterStep, lessons, read};
-pub(crate) use self::chapters::{first_on_cluster, is_lesson, read_part, tour};
+pub(crate) use self::chapters::{first_on_cluster, handout, is_lesson, read_part, tour};
 pub use self::exercise::Exercise;
 pub(crate) use self::goal::ExerciseGoal;
 pub use self::goal::GoalStatus;

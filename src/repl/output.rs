@@ -264,7 +264,7 @@ impl Printer {
         write_and_flush(&mut self.answers, bytes)
     }
 
-    /// Prints a heading for one engine's output to the response stream.
+    /// Prints a heading for one engine's output, or one file's, to the response stream.
     pub(crate) fn heading(&mut self, engine: &str) -> io::Result<()> {
         #[derive(serde::Serialize)]
         struct Heading<'a> {

@@ -1,20 +1,20 @@
 //! Subcommands that run on clusters of their own, and never touch the user's data: `kvsim demo`,
 //! `kvsim lesson`, and `--save` of a campaign's seed.
 
-use std::io;
-use std::path::Path;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use kvsim_sim::cluster::Cluster;
 
 use super::console::Console;
 use super::editor::{self, LineEditor};
 use super::lessons::{self, Chapter, SolvedLessons, read_chapters};
-use super::lines::Script;
 use super::{
     LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open, signal,
 };
-use crate::command::paths::file_name;
-use crate::command::{CommandError, Response};
+use crate::command::render::Gradebook;
+use crate::command::{CommandError, Response, escape};
 use crate::session::save::{Drawing, SaveTarget, SessionExport, not_written};
 
 /// Runs `kvsim demo`: shows or saves the chapters of the built-in tour, or those of the script
@@ -58,11 +58,9 @@ pub(crate) fn demo(
     }
 }
 
-/// Runs `kvsim lesson`: lists the lessons, or runs or saves the one called `name`, or grades an
-/// `answer` to it.
+/// Runs `kvsim lesson`: lists the lessons, or runs or saves the one called `name`.
 pub(crate) fn lesson(
     name: Option<&str>,
-    answer: Option<&Path>,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     let Some(name) = name else {
@@ -72,9 +70,6 @@ pub(crate) fn lesson(
     let chapters = lessons::find_lesson(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
         return save_chapters(chapters, path, options);
-    }
-    if let Some(answer) = answer {
-        return grade(chapters, name, answer, options);
     }
 
     // Typing `leave` ends the lesson and returns to the session's cluster. Make that a new one in
@@ -88,24 +83,58 @@ pub(crate) fn lesson(
     repl.run(options)
 }
 
-/// Runs the script `answer` as a solution to the lesson `name`, and prints the verdict.
-fn grade(
-    chapters: Vec<Chapter>,
+/// Prints the lesson `name` without its answers.
+pub(crate) fn handout(name: &str, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+    let chapters = lessons::find_lesson(name, options.trusts_scripts)?;
+    let mut output = Printer::standard(OutputFormat::Text, false);
+    output.answers.write_all(lessons::handout(&chapters).as_bytes())?;
+    output.answers.flush()?;
+    Ok(SessionStatus::Done)
+}
+
+/// Grades each of the `files` as an answer to the lesson `name`, and prints its grade at once. With
+/// `is_csv`, the grades form a gradebook.
+pub(crate) fn grade(
     name: &str,
-    answer: &Path,
+    files: &[PathBuf],
+    is_csv: bool,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    let mut console = Console::new(Printer::silent(), &SessionOptions::default());
-    let script = Script::open(answer, options.trusts_scripts)?;
+    let chapters: Rc<[Chapter]> = lessons::find_lesson(name, options.trusts_scripts)?.into();
+    // The replay shows only its progress. The grade names the moves that were refused.
+    let mut quiet = Printer::standard(OutputFormat::Text, false);
+    (quiet.answers, quiet.notes) = (Box::new(io::sink()), Box::new(io::sink()));
+    let mut console = Console::new(quiet, &SessionOptions::default());
     signal::install(&console.interrupt, None);
-    // Standard output has only the verdict. The errors of the answer's commands still go to
-    // standard error.
-    console.set_output(Printer::standard(options.format, false));
-    console.output.answers = Box::new(io::sink());
-    match lessons::grade(chapters, &file_name(Path::new(name)), script, &mut console) {
-        Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
-        verdict => print("lesson", &verdict?, options),
+
+    let mut output = Printer::standard(options.format, false);
+    let gradebook = Gradebook {
+        exercises: chapters.iter().map(Chapter::exercises).sum(),
+        questions: chapters.iter().map(Chapter::questions).sum(),
+    };
+    if is_csv {
+        output.answers.write_all(&gradebook.header())?;
     }
+
+    let mut are_all_solved = true;
+    for file in files {
+        let Ok(grade) = lessons::grade(&chapters, file, &mut console) else {
+            return Ok(SessionStatus::Interrupted);
+        };
+        let row = gradebook.row(&grade);
+        let response = Response::Marked(Box::new(grade));
+        are_all_solved &= response.ok();
+        if is_csv {
+            output.answers.write_all(&row)?;
+            continue;
+        }
+        if files.len() > 1 && options.format == OutputFormat::Text {
+            output.heading(&escape::path(file))?;
+        }
+        output.answer("lesson", &response)?;
+    }
+    output.answers.flush()?;
+    Ok(SessionStatus::from_success(are_all_solved))
 }
 
 /// Saves the run of a campaign's seed, for `cargo simulate --save`. `record` runs the seed and

@@ -260,7 +260,7 @@ impl Session for Simulation {
         if !self.is_usable() {
             return;
         }
-        self.despite_interrupt(Cluster::stop_clients);
+        self.despite_interrupt(|it| it.player.cluster.stop_clients());
         self.player.report_ended();
     }
 
@@ -507,10 +507,10 @@ impl Simulation {
     }
 
     /// Runs `work` even if Ctrl-C has ended the session. A further Ctrl-C stops it.
-    fn despite_interrupt<T>(&mut self, work: impl FnOnce(&mut Cluster) -> T) -> T {
+    fn despite_interrupt<T>(&mut self, work: impl FnOnce(&mut Simulation) -> T) -> T {
         let was_interrupted = self.interrupt.is_set();
         self.interrupt.set(false);
-        let result = work(&mut self.player.cluster);
+        let result = work(self);
         if was_interrupted {
             self.interrupt.set(true);
         }
@@ -523,7 +523,9 @@ impl Simulation {
         let Some(directory) = &self.directory else { return Ok(()) };
         directory.check_usable()?;
         // What is left goes at the end of the next session with clients.
-        if let Ok(deleted @ 1..) = self.despite_interrupt(Cluster::delete_client_keys) {
+        if let Ok(deleted @ 1..) =
+            self.despite_interrupt(|it| it.player.cluster.delete_client_keys())
+        {
             let keys = counted(deleted, "key");
             self.note(format!("deleted {keys} under '{KEY_PREFIX}', the prefix of `clients`"));
         }

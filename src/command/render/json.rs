@@ -233,7 +233,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         | Response::Timing { .. }
         | Response::Dumped { .. }
         | Response::Saved { .. }
-        | Response::Marked { .. }
+        | Response::Marked(_)
         | Response::Benchmarked { .. }
         | Response::Exit => derived(response),
     }

@@ -216,9 +216,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Swept(report) => findings::text(out, &sweep::findings(report)),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
-        Response::Marked { solved, results, questions, .. } => {
-            super::grades::text(out, *solved, results, questions)
-        }
+        Response::Marked(grade) => super::grades::text(out, grade),
         Response::Demonstrated(lines) => demonstrated(out, lines),
         Response::Emphasised(lines) => lines.iter().for_each(|line| out.emphasised(line)),
         Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}

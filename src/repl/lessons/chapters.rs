@@ -38,6 +38,8 @@ pub struct Chapter {
     pub number: Option<usize>,
     /// The whole script that the chapter is part of.
     pub(super) script: Arc<str>,
+    /// The chapter's lines of that script, without those that give an answer away.
+    public_lines: String,
     /// The flags of `# with:`.
     header: Overrides,
     /// True if the chapter reuses the previous chapter's cluster.
@@ -154,6 +156,11 @@ impl Chapter {
         self.steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
     }
 
+    /// Counts the questions.
+    pub(crate) fn questions(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step, ChapterStep::Question(_))).count()
+    }
+
     /// Returns the chapter's cluster configuration. `seed` applies unless the chapter sets its own.
     pub(crate) fn config(&self, seed: u64) -> ClusterConfig {
         let defaults = ClusterConfig { seed, ..settings::defaults() };
@@ -205,6 +212,17 @@ pub fn lessons() -> Vec<Chapter> {
 /// Returns the index of the chapter that creates the cluster used by chapter `index`.
 pub(crate) fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
     chapters[..=index].iter().rposition(|chapter| !chapter.continues).unwrap_or(0)
+}
+
+/// Returns the index of the last chapter that uses the cluster of chapter `index`.
+pub(super) fn last_on_cluster(chapters: &[Chapter], index: usize) -> usize {
+    index + chapters[index + 1..].iter().take_while(|chapter| chapter.continues).count()
+}
+
+/// Returns the script of a lesson without its answers, for students.
+pub(crate) fn handout(chapters: &[Chapter]) -> String {
+    let lines: String = chapters.iter().map(|chapter| chapter.public_lines.as_str()).collect();
+    format!("# handout\n{}\n", lines.trim())
 }
 
 /// Returns true if a script has a question, an exercise or several chapters.
@@ -305,6 +323,11 @@ impl Parser<'_> {
         if let Some((mark, text)) = MARKS.into_iter().find_map(marked) {
             self.read_comment(mark, text)?;
             self.last_mark = Some(mark);
+            match mark {
+                "# right:" | "# wrong:" => self.publish(&format!("# choice: {text}")),
+                "# why:" | "# solution:" | "# group:" => {}
+                _ => self.publish(line),
+            }
             return Ok(());
         }
         self.last_mark = None;
@@ -314,11 +337,24 @@ impl Parser<'_> {
         {
             return Err(format!("this comment looks like `{mark}`, but is spelled differently"));
         }
-        if !line.is_empty() && !line.starts_with('#') {
-            self.check_last_task()?;
-            self.chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line)));
+        if line.is_empty() || line.starts_with('#') {
+            // A plain comment may be the teacher's note on the answer. It still ends a paragraph.
+            self.publish("");
+            return Ok(());
         }
+        self.check_last_task()?;
+        self.chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line)));
+        self.publish(line);
         Ok(())
+    }
+
+    /// Adds a line to the handout. Blank lines in a row become one.
+    fn publish(&mut self, line: &str) {
+        let lines = &mut self.chapter.public_lines;
+        if !line.is_empty() || !lines.ends_with("\n\n") {
+            lines.push_str(line);
+            lines.push('\n');
+        }
     }
 
     /// Reads a comment that consists of `mark` and `text`.

@@ -1,189 +1,211 @@
-//! Grades the file of `kvsim lesson --answer`.
+//! Grades a file of `kvsim lesson --answer`.
 //!
-//! In [homework](super::homework), each exercise has its own moves, and gets its own result. The
-//! commands of a script without markers apply to each exercise in turn, so there the first unsolved
-//! exercise takes all that are left.
+//! [Homework](super::homework) is replayed as the student's session ran it, and judged by the goals
+//! of the teacher's lesson. The teacher's solutions play no part, because the student may never
+//! have had them. The commands of a script without markers apply to each exercise in turn, so there
+//! the first unsolved exercise takes all that are left.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
 
 use kvsim_sim::api::recording::QuizQuestion;
 
-use super::chapters::{Chapter, ChapterStep, letter, parse_choice};
-use super::homework::{Marker, Place, Task, tasks};
-use super::player::{Lesson, TYPED_BY_LESSON};
-use crate::command::files::MAX_TEXT_MIB;
-use crate::command::response::{ExerciseResult, QuestionResult};
-use crate::command::{CommandError, ParsedCommand, Response, Work};
+use super::answers::{Answer, Answers, Line, Passed};
+use super::chapters::{self, Chapter, ChapterStep, letter, parse_choice};
+use super::homework::{Place, Task, tasks};
+use super::player::Lesson;
+use crate::command::response::{ExerciseResult, Grade, QuestionResult, RefusedMove};
+use crate::command::{CommandError, ParsedCommand, Work, escape};
 use crate::repl::console::Console;
 use crate::repl::driver::{Driver, not_here};
-use crate::repl::lines::{Script, unreadable};
+use crate::repl::lines::Script;
 use crate::session::input::{Input, parse_line};
 
-/// A line of the file that has a statement.
-struct Line {
-    number: u64,
-    bytes: Vec<u8>,
-}
-
-/// The lines of a file.
-#[derive(Default)]
-struct Answers {
-    /// Those before any marker.
-    unmarked: Vec<Line>,
-    marked: BTreeMap<Marker, Vec<Line>>,
-}
-
-/// The unmet goals of each exercise that was reached, and not solved.
-type Missing = BTreeMap<Place, Vec<String>>;
-
-/// Runs `script` as a student's answer to the lesson `name`, and returns the results.
+/// Grades the file at `path`. If that is impossible, the grade has the reason and no results.
+///
+/// # Errors
+/// Ctrl-C has stopped it.
 pub fn grade(
-    chapters: Vec<Chapter>,
-    name: &str,
-    script: Script,
+    chapters: &Rc<[Chapter]>,
+    path: &Path,
     console: &mut Console,
-) -> Result<Response, CommandError> {
-    let file = script.name.clone();
-    let answers = Answers::read(script, &chapters)?;
-    let is_recorded = false;
-    let mut lesson = Lesson::open(chapters, is_recorded, console)?;
-
-    let missing = if answers.marked.is_empty() {
-        if !skip_to_exercise(&mut lesson, console)? {
-            return Err(not_graded(name, "it has no exercise with an unmet goal"));
+) -> Result<Grade, CommandError> {
+    let file = path.to_string_lossy().into_owned();
+    let error = match try_to_grade(chapters, path, console) {
+        Ok(grade) => return Ok(Grade { file, ..grade }),
+        Err(Failure::File(problem) | Failure::Command(CommandError::File { problem, .. })) => {
+            problem
         }
-        play_in_turn(&mut lesson, &answers.unmarked, console)?
-    } else {
-        play_each(&mut lesson, &answers, console)?
+        Err(Failure::Command(error @ CommandError::Stopped { .. })) => return Err(error),
+        Err(Failure::Command(error)) => error.diagnostic().message,
     };
+    let exercises = chapters.iter().map(Chapter::exercises).sum();
+    Ok(Grade { file, exercises, error: Some(error), ..Grade::default() })
+}
 
-    let mut exercises = Vec::new();
-    let mut questions = Vec::new();
-    for Task { marker, place, step } in tasks(&lesson.course.chapters) {
-        match step {
-            ChapterStep::Question(_) if answers.marked.is_empty() => {}
-            ChapterStep::Question(question) => {
-                let choice = choice_in(answers.lines_of(marker), question)
-                    .map_err(|problem| not_graded(&file, &problem))?;
-                questions.push(judge_choice(question, choice));
-            }
-            _ => {
-                let solved = lesson.homework.has_solved(place);
-                exercises.push(ExerciseResult {
-                    task: step.task_text().to_owned(),
-                    solved,
-                    reached: solved || missing.contains_key(&place),
-                    missing: missing.get(&place).cloned().unwrap_or_default(),
-                });
-            }
-        }
+/// The reason why a file has no grade.
+enum Failure {
+    File(String),
+    Command(CommandError),
+}
+
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Failure {
+        Failure::Command(error)
     }
-    Ok(Response::Marked {
-        solved: exercises.iter().filter(|result| result.solved).count(),
-        exercises: exercises.len(),
-        missing: missing.into_values().flatten().collect(),
-        results: exercises,
+}
+
+fn try_to_grade(
+    chapters: &Rc<[Chapter]>,
+    path: &Path,
+    console: &mut Console,
+) -> Result<Grade, Failure> {
+    let is_trusted = false;
+    let script = Script::open(path, is_trusted)?;
+    let mut answers = Answers::read(script, chapters).map_err(Failure::File)?;
+    // A mistake in the choices needs no replay to be found.
+    let questions = judge_questions(&mut answers, chapters).map_err(Failure::File)?;
+
+    let is_recorded = false;
+    let lesson = Lesson::open(Rc::clone(chapters), is_recorded, console)?;
+    let mut replay = Replay { lesson, console, missing: BTreeMap::new(), refused: Vec::new() };
+    if answers.has_markers {
+        replay.play_each(&answers)?;
+    } else if replay.skip_to_exercise()? {
+        replay.play_in_turn(&answers.unmarked)?;
+    } else {
+        let problem = "it has no markers, and the lesson has no exercise with an unmet goal";
+        return Err(Failure::File(problem.to_owned()));
+    }
+
+    let results = replay.results(&answers);
+    Ok(Grade {
+        solved: results.iter().filter(|result| result.solved).count(),
+        exercises: results.len(),
+        missing: results.iter().flat_map(|result| result.missing.clone()).collect(),
+        results,
         questions,
+        refused: replay.refused,
+        warnings: answers.warnings,
+        ..Grade::default()
     })
 }
 
-impl Answers {
-    /// Reads a file, and checks that its markers fit the lesson.
-    fn read(script: Script, chapters: &[Chapter]) -> Result<Answers, CommandError> {
-        let known: Vec<Marker> = tasks(chapters).iter().map(|task| task.marker).collect();
-        let mut answers = Answers::default();
-        let mut section = None;
-        let mut size = 0;
-        for (number, line) in (1..).zip(script.input) {
-            let bytes = line.map_err(|error| unreadable(&script.name, &error, 0))?.bytes;
-            let refusal =
-                |problem: String| not_graded(&script.name, &format!("line {number}: {problem}"));
-            size += bytes.len() as u64 + 1;
-            if size > MAX_TEXT_MIB << 20 {
-                return Err(refusal(format!("the file is larger than {MAX_TEXT_MIB} MiB")));
+/// A lesson that plays a student's moves.
+struct Replay<'a> {
+    lesson: Lesson,
+    console: &'a mut Console,
+    /// The unmet goals of each exercise that has waited for moves: none if they solved it.
+    missing: BTreeMap<Place, Vec<String>>,
+    refused: Vec<RefusedMove>,
+}
+
+impl Replay<'_> {
+    /// Plays each exercise with its own moves.
+    fn play_each(&mut self, answers: &Answers) -> Result<(), CommandError> {
+        let no_answer = Answer::default();
+        while self.skip_to_exercise()? {
+            let place = self.lesson.place();
+            let answer = answers.by_task.get(&place).unwrap_or(&no_answer);
+            let is_solved = self.judge(answer)?;
+
+            // The student's session went by the handout's goals, which may differ from these.
+            let keeps_moves = answer.passed.map_or(is_solved, |passed| passed == Passed::Solved);
+            if !keeps_moves {
+                self.lesson.simulation.return_to_checkpoint()?;
+                for (line, input) in statements(&answer.played) {
+                    self.run(line, input)?;
+                }
             }
 
-            if let Some(marker) = Marker::parse(&bytes) {
-                if !known.contains(&marker) {
-                    return Err(refusal(format!("the lesson has no {marker}")));
-                }
-                if answers.marked.insert(marker, Vec::new()).is_some() {
-                    return Err(refusal(format!("{marker} has a second answer")));
-                }
-                if let Some(Line { number, .. }) = answers.unmarked.first() {
-                    let problem = format!("line {number} has a command before the first marker");
-                    return Err(not_graded(&script.name, &problem));
-                }
-                section = Some(marker);
-            } else if is_students(&bytes) {
-                let lines = match section {
-                    Some(marker) => answers.marked.entry(marker).or_default(),
-                    None => &mut answers.unmarked,
-                };
-                lines.push(Line { number, bytes });
+            // If the student stopped here, a later goal that holds by itself was never seen.
+            let last = chapters::last_on_cluster(&self.lesson.course.chapters, place.0);
+            let mut later = answers.by_task.range((place.0, place.1 + 1)..(last + 1, 0));
+            if !is_solved && answer.passed.is_none() && later.all(|(_, it)| it.is_empty()) {
+                self.lesson.skip_to_end_of(last);
+            } else {
+                self.lesson.play_from(place.1 + 1, self.console)?;
             }
         }
-        Ok(answers)
+        Ok(())
     }
 
-    fn lines_of(&self, marker: Marker) -> &[Line] {
-        self.marked.get(&marker).map_or(&[], Vec::as_slice)
-    }
-}
-
-/// Returns true if a line has a statement of the student's. The script of a whole session also has
-/// the lesson's own commands, which the lesson runs again by itself.
-fn is_students(line: &[u8]) -> bool {
-    !line.trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes())
-        && parse_line(line).next().is_some()
-}
-
-/// Plays each exercise with its own moves.
-fn play_each(
-    lesson: &mut Lesson,
-    answers: &Answers,
-    console: &mut Console,
-) -> Result<Missing, CommandError> {
-    let markers: BTreeMap<Place, Marker> =
-        tasks(&lesson.course.chapters).iter().map(|task| (task.place, task.marker)).collect();
-    let mut missing = Missing::new();
-    while skip_to_exercise(lesson, console)? {
-        let place = lesson.place();
-        for (line, input) in statements(answers.lines_of(markers[&place])) {
-            run_move(lesson, line, input, console)?;
-            // The lesson has moved on, and the other moves are not meant for its next exercise.
-            if lesson.place() != place {
+    /// Plays the moves of the open exercise. Returns true if they meet its goals at some point.
+    fn judge(&mut self, answer: &Answer) -> Result<bool, CommandError> {
+        let mut missing = self.lesson.missing_goals()?;
+        for (line, input) in statements(&answer.lines) {
+            // Moves that are left over count for the next exercise only if the session made them.
+            if missing.is_empty() && answer.passed != Some(Passed::Solved) {
                 break;
             }
+            self.run(line, input)?;
+            if !missing.is_empty() {
+                missing = self.lesson.missing_goals()?;
+            }
         }
-        if lesson.place() != place {
-            continue;
-        }
-
-        missing.insert(place, lesson.unmet_goals());
-        if lesson.exercise().is_some_and(|exercise| exercise.solution.is_empty()) {
-            // The rest of the chapter was written for a cluster that cannot be reached.
-            lesson.skip_rest_of_chapter();
-        } else {
-            lesson.try_word("next", console)?;
-        }
+        let is_solved = missing.is_empty();
+        self.missing.insert(self.lesson.place(), missing);
+        Ok(is_solved)
     }
-    Ok(missing)
-}
 
-/// Plays a script without markers.
-fn play_in_turn(
-    lesson: &mut Lesson,
-    lines: &[Line],
-    console: &mut Console,
-) -> Result<Missing, CommandError> {
-    for (line, input) in statements(lines) {
-        run_move(lesson, line, input, console)?;
-        if !skip_to_exercise(lesson, console)? {
-            return Ok(Missing::new());
+    /// Plays a script without markers.
+    fn play_in_turn(&mut self, lines: &[Line]) -> Result<(), CommandError> {
+        for (line, input) in statements(lines) {
+            self.run(line, input)?;
+            self.lesson.check_exercise(self.console)?;
+            if !self.skip_to_exercise()? {
+                return Ok(());
+            }
         }
+        self.missing.insert(self.lesson.place(), self.lesson.missing_goals()?);
+        Ok(())
     }
-    Ok(Missing::from([(lesson.place(), lesson.unmet_goals())]))
+
+    fn run(&mut self, line: u64, input: Input) -> Result<(), CommandError> {
+        let command = escape::abbreviated(input.typed.text.as_bytes());
+        let outcome = self.lesson.run_statement(input, &mut Solution, self.console)?;
+        if self.console.interrupt.is_set() {
+            return Err(CommandError::stopped_unchanged(Work::Grading));
+        }
+        if let Some(error @ CommandError::Usage(_)) = outcome.error
+            && self.refused.len() < MAX_REFUSED
+        {
+            let diagnostic = error.diagnostic();
+            let (reason, hint) = (diagnostic.message, diagnostic.hint);
+            self.refused.push(RefusedMove { line, command, reason, hint });
+        }
+        Ok(())
+    }
+
+    /// Skips ahead to an exercise, across chapters if necessary. Returns false if none is left.
+    fn skip_to_exercise(&mut self) -> Result<bool, CommandError> {
+        let lesson = &mut self.lesson;
+        while lesson.exercise().is_none() && (lesson.step().is_some() || lesson.has_next_chapter())
+        {
+            lesson.try_word("next", self.console)?;
+        }
+        Ok(lesson.exercise().is_some())
+    }
+
+    fn results(&self, answers: &Answers) -> Vec<ExerciseResult> {
+        let mut results = Vec::new();
+        for Task { place, step, .. } in tasks(&self.lesson.course.chapters) {
+            let ChapterStep::Exercise(exercise) = step else { continue };
+            let missing = self.missing.get(&place);
+            let solved = missing.map_or(self.lesson.homework.has_solved(place), Vec::is_empty);
+            let answer = answers.by_task.get(&place);
+            results.push(ExerciseResult {
+                task: exercise.text.clone(),
+                solved,
+                reached: solved || missing.is_some(),
+                missing: missing.cloned().unwrap_or_default(),
+                skipped: answer.is_some_and(|it| it.passed == Some(Passed::Skipped)),
+                solution_played: answer.is_some_and(|it| !it.played.is_empty()),
+            });
+        }
+        results
+    }
 }
 
 /// Returns each statement with the number of its line.
@@ -191,25 +213,29 @@ fn statements(lines: &[Line]) -> impl Iterator<Item = (u64, Input)> {
     lines.iter().flat_map(|line| parse_line(&line.bytes).map(|input| (line.number, input)))
 }
 
-fn run_move(
-    lesson: &mut Lesson,
-    line: u64,
-    input: Input,
-    console: &mut Console,
-) -> Result<(), CommandError> {
-    lesson.run(input, &mut Solution { line }, console)?;
-    if console.interrupt.is_set() {
-        return Err(CommandError::stopped_unchanged(Work::Grading));
+/// Returns the result of each question. A script without markers has none.
+fn judge_questions(
+    answers: &mut Answers,
+    chapters: &[Chapter],
+) -> Result<Vec<QuestionResult>, String> {
+    let mut results = Vec::new();
+    if !answers.has_markers {
+        return Ok(results);
     }
-    Ok(())
-}
-
-/// Skips ahead to an exercise, across chapters if necessary. Returns false if no exercise is left.
-fn skip_to_exercise(lesson: &mut Lesson, console: &mut Console) -> Result<bool, CommandError> {
-    while lesson.exercise().is_none() && (lesson.step().is_some() || lesson.has_next_chapter()) {
-        lesson.try_word("next", console)?;
+    for Task { place, step, .. } in tasks(chapters) {
+        let ChapterStep::Question(question) = step else { continue };
+        let lines = answers.by_task.get(&place).map_or(&[][..], |answer| &answer.lines);
+        let choice = choice_in(lines, question)?;
+        if let Some(choice) = choice {
+            answers.warnings.extend(contradiction(&lines[0], choice, question));
+        }
+        results.push(QuestionResult {
+            question: question.text.clone(),
+            choice: choice.map(letter),
+            right: question.correct.map(|correct| choice == Some(correct)),
+        });
     }
-    Ok(lesson.exercise().is_some())
+    Ok(results)
 }
 
 /// Returns the choice that the `lines` under a question's marker make, if they make one.
@@ -228,25 +254,22 @@ fn choice_in(lines: &[Line], question: &QuizQuestion) -> Result<Option<usize>, S
     }
 }
 
-fn judge_choice(question: &QuizQuestion, choice: Option<usize>) -> QuestionResult {
-    QuestionResult {
-        question: question.text.clone(),
-        choice: choice.map(letter),
-        right: question.correct.map(|correct| choice == Some(correct)),
+/// Returns a warning if the comment after the letter of `choice` is the text of another choice.
+/// Either the student has edited the letter, or the teacher has moved the choices.
+fn contradiction(line: &Line, choice: usize, question: &QuizQuestion) -> Option<String> {
+    let (_, comment) = str::from_utf8(&line.bytes).ok()?.split_once('#')?;
+    let is_meant = |text: &String| text.eq_ignore_ascii_case(comment.trim());
+    if is_meant(&question.choices[choice]) {
+        return None;
     }
-}
-
-fn not_graded(file: &str, problem: &str) -> CommandError {
-    let remedy = "`kvsim guide lessons` describes the format";
-    CommandError::file(file, problem, "nothing was graded", remedy)
+    let (number, graded) = (line.number, letter(choice));
+    let other = letter(question.choices.iter().position(is_meant)?);
+    Some(format!("line {number}: graded as {graded}, but its text is that of choice {other}"))
 }
 
 /// The [`Driver`] of a solution that is being graded. It refuses the commands that need a terminal,
 /// run other lines or open a file.
-struct Solution {
-    /// The number of the script's current line.
-    line: u64,
-}
+struct Solution;
 
 impl Driver for Solution {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
@@ -255,8 +278,7 @@ impl Driver for Solution {
         }
         Ok(())
     }
-
-    fn line(&self) -> Option<u64> {
-        Some(self.line)
-    }
 }
+
+/// A grade names only the first refused moves. A file of prose would have one in each line.
+const MAX_REFUSED: usize = 20;

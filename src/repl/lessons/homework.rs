@@ -7,10 +7,17 @@
 //! # answer to exercise 1: Make a read of apple stale.
 //! kill node2
 //! put apple v2
+//! # solved
+//!
+//! # answer to exercise 2: Repair it.
+//! get pear
+//! # skipped
+//! repair  # typed by the lesson
 //! ```
 //!
 //! Questions and exercises are *tasks*. Each has a [`Marker`], which counts the tasks of its kind
-//! through all chapters. Its text is only for the reader, so a teacher can reword a task later.
+//! through all chapters. A comment says how the session got past an exercise, so that grading can
+//! take the same way. A skip undoes the moves before it, and the lesson may then play its solution.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,9 +49,19 @@ struct Runs {
 type Run = BTreeMap<Place, Attempt>;
 
 #[derive(Clone)]
-struct Attempt {
-    moves: Vec<String>,
-    has_solved: bool,
+pub(super) struct Attempt {
+    pub moves: Vec<String>,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, PartialEq)]
+pub(super) enum Outcome {
+    Open,
+    Solved,
+    /// The moves were undone, and the lesson has `played` these lines of a solution, if any.
+    Skipped {
+        played: Vec<String>,
+    },
 }
 
 /// The name of a task in a saved file.
@@ -74,27 +91,30 @@ impl Homework {
     }
 
     /// Keeps the moves of an attempt on the cluster that the chapter `first` opens.
-    pub fn attempt(&mut self, first: usize, place: Place, moves: Vec<String>, has_solved: bool) {
+    pub fn attempt(&mut self, first: usize, place: Place, attempt: Attempt) {
         let is_repeated =
             self.runs.get(&first).is_some_and(|runs| runs.current.contains_key(&place));
         if is_repeated {
             self.start_over(first, place);
         }
-        if has_solved || !moves.is_empty() {
-            let run = &mut self.runs.entry(first).or_default().current;
-            run.insert(place, Attempt { moves, has_solved });
+        if attempt.outcome != Outcome::Open || !attempt.moves.is_empty() {
+            self.runs.entry(first).or_default().current.insert(place, attempt);
         }
     }
 
-    /// Returns the moves with which the student has solved an exercise in the current run.
-    pub fn solution(&self, place: Place) -> Option<&[String]> {
+    /// Returns the lines with which the current run has got past an exercise.
+    pub fn passing_lines(&self, place: Place) -> Option<&[String]> {
         let attempt = self.runs_at(place)?.current.get(&place)?;
-        if attempt.has_solved { Some(&attempt.moves) } else { None }
+        match &attempt.outcome {
+            Outcome::Open => None,
+            Outcome::Solved => Some(&attempt.moves),
+            Outcome::Skipped { played } => Some(played),
+        }
     }
 
     /// Returns true if the file solves an exercise.
     pub fn has_solved(&self, place: Place) -> bool {
-        self.saved_attempt(place).is_some_and(|attempt| attempt.has_solved)
+        self.saved_attempt(place).is_some_and(Attempt::has_solved)
     }
 
     fn saved_attempt(&self, place: Place) -> Option<&Attempt> {
@@ -115,7 +135,7 @@ impl Homework {
             {
                 section += &format!("{}  # {}\n", letter(choice), question.choices[choice]);
             }
-            for line in self.saved_attempt(place).iter().flat_map(|attempt| &attempt.moves) {
+            for line in self.saved_attempt(place).into_iter().flat_map(Attempt::lines) {
                 section += &format!("{line}\n");
             }
             sections.push(section);
@@ -123,10 +143,30 @@ impl Homework {
 
         let attempts = self.runs.values().flat_map(|runs| runs.best().values());
         let caveats = attempts
-            .flat_map(|attempt| &attempt.moves)
+            .flat_map(Attempt::lines)
             .filter(|line| opens_file(line))
             .map(|line| format!("`{line}` opens a file, so grading will refuse it"));
         SavedScript { text: sections.join("\n"), caveats: caveats.collect() }
+    }
+}
+
+impl Attempt {
+    fn has_solved(&self) -> bool {
+        self.outcome == Outcome::Solved
+    }
+
+    /// Returns its lines in the file.
+    fn lines(&self) -> Vec<&str> {
+        let mut lines: Vec<&str> = self.moves.iter().map(String::as_str).collect();
+        match &self.outcome {
+            Outcome::Open => {}
+            Outcome::Solved => lines.push(SOLVED),
+            Outcome::Skipped { played } => {
+                lines.push(SKIPPED);
+                lines.extend(played.iter().map(String::as_str));
+            }
+        }
+        lines
     }
 }
 
@@ -134,7 +174,7 @@ impl Runs {
     /// Returns the run that has solved more exercises, or else tried more, or else the current one.
     fn best(&self) -> &Run {
         let score =
-            |run: &Run| (run.values().filter(|attempt| attempt.has_solved).count(), run.len());
+            |run: &Run| (run.values().filter(|attempt| attempt.has_solved()).count(), run.len());
         if score(&self.earlier) > score(&self.current) { &self.earlier } else { &self.current }
     }
 }
@@ -163,30 +203,43 @@ pub(super) fn tasks(chapters: &[Chapter]) -> Vec<Task<'_>> {
 }
 
 impl Marker {
-    /// Returns the marker that a line is. Letter case, spaces and punctuation do not matter.
-    pub fn parse(line: &[u8]) -> Option<Marker> {
-        let comment = line.trim_ascii_start().strip_prefix(b"#")?.to_ascii_lowercase();
-        let parts = comment.split(|byte| !byte.is_ascii_alphanumeric());
-        let words: Vec<&[u8]> = parts.filter(|word| !word.is_empty()).take(4).collect();
-        let [b"answer", b"to", kind, number] = words[..] else { return None };
-        let number = str::from_utf8(number).ok()?.parse().ok()?;
-        match kind {
-            b"question" => Some(Marker::Question(number)),
-            b"exercise" => Some(Marker::Exercise(number)),
-            _ => None,
+    /// Returns the marker that a line is, and the text after it. Letter case, spaces and
+    /// punctuation do not matter.
+    pub fn parse(line: &[u8]) -> Option<(Marker, String)> {
+        let comment = String::from_utf8_lossy(line.trim_ascii_start().strip_prefix(b"#")?);
+        let parts = comment.split(|it: char| !it.is_ascii_alphanumeric());
+        let words: Vec<&str> = parts.filter(|word| !word.is_empty()).take(4).collect();
+        let [answer, to, kind, digits] = words[..] else { return None };
+        let number = digits.parse().ok()?;
+        let marker = match [answer, to, kind].join(" ").to_lowercase().as_str() {
+            "answer to question" => Marker::Question(number),
+            "answer to exercise" => Marker::Exercise(number),
+            _ => return None,
+        };
+
+        let (_, rest) = comment.split_once(digits)?;
+        let text = rest.trim_start().strip_prefix([':', '.', ')']).unwrap_or(rest);
+        Some((marker, text.trim().to_owned()))
+    }
+
+    pub fn kind(self) -> &'static str {
+        match self {
+            Marker::Question(_) => "question",
+            Marker::Exercise(_) => "exercise",
         }
     }
 }
 
 impl fmt::Display for Marker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Marker::Question(number) => write!(f, "question {number}"),
-            Marker::Exercise(number) => write!(f, "exercise {number}"),
-        }
+        let (Marker::Question(number) | Marker::Exercise(number)) = self;
+        write!(f, "{} {number}", self.kind())
     }
 }
 
 fn opens_file(line: &str) -> bool {
     parse_line(line.as_bytes()).any(|input| input.parsed.is_ok_and(|parsed| parsed.opens_file()))
 }
+
+pub(super) const SOLVED: &str = "# solved";
+pub(super) const SKIPPED: &str = "# skipped";

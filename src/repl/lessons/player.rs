@@ -19,6 +19,7 @@
 //! The demo is a lesson that never waits within a chapter. Besides printing, a lesson *narrates*:
 //! it adds its text to the cluster's recording, which the browser page shows.
 
+mod judging;
 mod rules;
 
 use std::io;
@@ -29,7 +30,7 @@ use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use super::chapters::{self, Chapter, ChapterStep as Step};
 use super::exercise::{AllowedCommand, Exercise};
 use super::goal::{Baseline, GoalStatus};
-use super::homework::{Homework, tasks};
+use super::homework::{Homework, Outcome, tasks};
 use super::screen::{emphasise, print, print_indented, width};
 use super::{ExerciseGoal, LESSON_COUNT, LESSON_SEED, checkbox};
 use crate::command::wrap::flow;
@@ -39,7 +40,6 @@ use crate::repl::driver::{Driver, not_here};
 use crate::repl::{Flow, Printer};
 use crate::session::input::{Input, Suggestions, parse_line};
 use crate::session::interrupt;
-use crate::session::save::SavedScript;
 use crate::session::simulation::{Bookmark, Simulation, SimulationOptions};
 
 /// A lesson in progress.
@@ -151,7 +151,7 @@ impl Course {
 impl Lesson {
     /// Runs the first chapter up to its first question or exercise.
     pub fn open(
-        chapters: Vec<Chapter>,
+        chapters: impl Into<Rc<[Chapter]>>,
         records: bool,
         console: &mut Console,
     ) -> Result<Lesson, CommandError> {
@@ -184,6 +184,28 @@ impl Lesson {
     /// Runs a student's statement, and continues the lesson if that solves the exercise.
     pub fn run(
         &mut self,
+        input: Input,
+        driver: &mut dyn Driver,
+        console: &mut Console,
+    ) -> Result<StatementOutcome, CommandError> {
+        let before = self.simulation.bookmark();
+        let outcome = self.run_statement(input, driver, console)?;
+        // Homework could not repeat the part of a command that ran before Ctrl-C.
+        if let Some(before) = before
+            && self.simulation.undo_stopped_command(before)?
+        {
+            self.baseline.follow_shape(&self.simulation)?;
+            self.say("In a lesson, a command that was stopped is undone.", console)?;
+        }
+        if outcome.flow == Flow::Continue {
+            self.check_exercise(console)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Runs a statement under the rules of the current exercise, which stays open.
+    pub(super) fn run_statement(
+        &mut self,
         mut input: Input,
         driver: &mut dyn Driver,
         console: &mut Console,
@@ -203,10 +225,6 @@ impl Lesson {
 
         if asks_for_help {
             self.say(LESSON_COMMANDS, console)?;
-        }
-
-        if outcome.flow == Flow::Continue {
-            self.check_exercise(console)?;
         }
         Ok(outcome)
     }
@@ -296,41 +314,6 @@ impl Lesson {
             !exercise.solution.is_empty()
                 && self.simulation.count_changes() > exercise.solution_length()
         })
-    }
-
-    /// Ends the exercise if its goals are met. Without a page, the lesson then continues.
-    fn check_exercise(&mut self, console: &mut Console) -> Result<(), CommandError> {
-        if self.open_exercise().is_none() {
-            return Ok(());
-        }
-        self.baseline.follow_shape(&self.simulation)?;
-        if !self.unmet_goals().is_empty() {
-            return Ok(());
-        }
-        let own_moves = self.own_moves();
-        let is_own = own_moves.is_some();
-        if let Some(moves) = own_moves {
-            let has_solved = true;
-            self.homework.attempt(self.first_on_cluster(), self.place(), moves, has_solved);
-        }
-        self.show_goals(console)?;
-        self.record_solved(is_own);
-        print(if is_own { "=> Solved." } else { SOLVED_BY_LESSON }, console)?;
-        if console.has_page {
-            self.solved_at = self.simulation.bookmark();
-            return Ok(());
-        }
-        self.play_from(self.step + 1, console)
-    }
-
-    /// Returns the student's answers and moves so far, as the file that `--answer` grades.
-    pub fn write_homework(&self) -> SavedScript {
-        let mut homework = self.homework.clone();
-        if let Some(moves) = self.unsuccessful_moves() {
-            let has_solved = false;
-            homework.attempt(self.first_on_cluster(), self.place(), moves, has_solved);
-        }
-        homework.write(&self.course.chapters)
     }
 
     /// Returns true if the lesson has a question or an exercise.
@@ -436,14 +419,14 @@ impl Lesson {
         Ok(())
     }
 
-    /// Returns the lines that complete a chapter: with the student's solutions, or else its own.
+    /// Returns the lines that complete a chapter: as the student played it, or with its solutions.
     fn lines_of_chapter(&self, chapter: usize) -> Vec<String> {
         let mut lines = Vec::new();
         for (index, step) in self.course.chapters[chapter].steps.iter().enumerate() {
             match step {
                 Step::Type(line, _) => lines.push(line.clone()),
                 Step::Exercise(exercise) => lines.extend_from_slice(
-                    self.homework.solution((chapter, index)).unwrap_or(&exercise.solution),
+                    self.homework.passing_lines((chapter, index)).unwrap_or(&exercise.solution),
                 ),
                 _ => {}
             }
@@ -451,22 +434,10 @@ impl Lesson {
         lines
     }
 
-    /// Returns the student's moves in the current exercise, or `None` if the lesson has made some.
-    fn own_moves(&self) -> Option<Vec<String>> {
-        let moves = self.simulation.lines_since_checkpoint();
-        if moves.iter().any(|line| line.ends_with(TYPED_BY_LESSON)) { None } else { Some(moves) }
-    }
-
-    fn unsuccessful_moves(&self) -> Option<Vec<String>> {
-        self.open_exercise()?;
-        self.own_moves()
-    }
-
     /// Returns to the start of the exercise. The homework keeps the moves that this undoes.
     fn undo_moves(&mut self) -> Result<(), CommandError> {
         if let Some(moves) = self.unsuccessful_moves() {
-            let has_solved = false;
-            self.homework.attempt(self.first_on_cluster(), self.place(), moves, has_solved);
+            self.keep_attempt(moves, Outcome::Open);
         }
         self.homework.start_over(self.first_on_cluster(), self.place());
         self.simulation.return_to_checkpoint()?;
@@ -476,6 +447,7 @@ impl Lesson {
     /// Passes an unsolved exercise. The later steps describe the solved cluster, so the lesson
     /// continues from its own solution.
     fn skip(&mut self, exercise: &Exercise, console: &mut Console) -> Result<(), CommandError> {
+        let failed = self.unsuccessful_moves().unwrap_or_default();
         self.undo_moves()?;
         if !exercise.solution.is_empty() {
             self.say("The lesson continues from its own solution.", console)?;
@@ -485,12 +457,14 @@ impl Lesson {
         } else if self.steps_ahead() > 0 {
             self.say(SKIPPED_WITHOUT_SOLUTION, console)?;
         }
+        self.keep_skip(failed);
         self.play_from(self.step + 1, console)
     }
 
-    /// Goes to the end of the chapter without playing its steps.
-    pub(super) fn skip_rest_of_chapter(&mut self) {
-        self.step = self.course.chapters[self.chapter].steps.len();
+    /// Goes to the end of a chapter without playing any step.
+    pub(super) fn skip_to_end_of(&mut self, chapter: usize) {
+        self.chapter = chapter;
+        self.step = self.course.chapters[chapter].steps.len();
     }
 
     /// Undoes the commands since the exercise was solved, and continues with the next step.
@@ -553,14 +527,8 @@ impl Lesson {
                 Step::Question(_) | Step::Exercise(_) if self.course.is_demo => {
                     self.say("[`kvsim lesson FILE` waits for your answer here]", console)?;
                 }
-                Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    let has_solved = true;
-                    self.homework.attempt(
-                        self.first_on_cluster(),
-                        self.place(),
-                        Vec::new(),
-                        has_solved,
-                    );
+                Step::Exercise(_) if self.missing_goals()?.is_empty() => {
+                    self.keep_attempt(Vec::new(), Outcome::Solved);
                     let is_own = true;
                     self.record_solved(is_own);
                     print("=> Solved, because the goals were already met.", console)?;
@@ -588,8 +556,7 @@ impl Lesson {
             print(&format!("kvsim> {line}"), console)?;
             self.run_scripted_line(line, chapters::hides_answers(line), console)?;
         }
-        self.baseline.follow_shape(&self.simulation)?;
-        let missing = self.unmet_goals().join(", ");
+        let missing = self.missing_goals()?.join(", ");
         if !missing.is_empty() {
             self.say(&format!("{MISSES_GOAL}: {missing}"), console)?;
         }
@@ -698,10 +665,6 @@ impl Lesson {
     /// Returns true unless this is the last chapter.
     pub(super) fn has_next_chapter(&self) -> bool {
         self.chapter + 1 < self.course.chapters.len()
-    }
-
-    pub(super) fn unmet_goals(&self) -> Vec<String> {
-        self.goals().into_iter().filter(|goal| !goal.is_met).map(|goal| goal.text).collect()
     }
 
     fn show_title(&self, console: &mut Console) -> io::Result<()> {
@@ -840,7 +803,6 @@ impl Driver for Teacher {
 /// lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
-const SOLVED_BY_LESSON: &str = "=> Solved by the lesson, so it does not count as your solution.";
 const SKIPPED_WITHOUT_SOLUTION: &str =
     "This exercise comes without a solution, so the next steps may not match the cluster.";
 const COMMANDS_UNDONE: &str = "Your commands were undone so that the lesson can continue.";

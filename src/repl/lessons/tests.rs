@@ -9,9 +9,11 @@ use kvsim_sim::Cluster;
 
 use super::player::Lesson;
 use super::{ChapterStep, Exercise, built_in, lessons};
+use crate::command::FileAccess;
 use crate::repl::console::Console;
 use crate::repl::driver::Driver;
 use crate::repl::{OutputFormat, Printer, SessionOptions};
+use crate::session::Session;
 use crate::session::input::parse_line;
 
 /// Checks what the steps after the exercises of lesson `number` state, at the lesson's end. It asks
@@ -155,6 +157,27 @@ fn offered_moves(exercise: &Exercise) -> impl Iterator<Item = String> {
 fn solution_of(exercise: &Exercise) -> Vec<String> {
     let statements = exercise.solution.iter().flat_map(|line| parse_line(line.as_bytes()));
     statements.map(|input| input.typed.text).collect()
+}
+
+#[test]
+fn homework_has_only_the_waiting_of_stopped_commands() {
+    let script = "# exercise: Stop node2.\n# goal: state of node2 = down\n";
+    let mut console = Console::new(Printer::silent(), &SessionOptions::default());
+    let chapters = super::read(script, "", &FileAccess::Any).unwrap();
+    let mut lesson = Lesson::open(chapters, false, &mut console).unwrap();
+    for line in ["fill 5000", "advance 1000h"] {
+        let simulation = &mut lesson.simulation;
+        simulation.backend().simulator().unwrap().session().interrupt_after(100);
+        let input = parse_line(line.as_bytes()).next().unwrap();
+        assert!(lesson.run(input, &mut Keyboard, &mut console).unwrap().has_failed);
+        console.interrupt.set(false);
+    }
+
+    let cluster = lesson.simulation.cluster();
+    assert!(cluster.world_view().stored_keys().keys.is_empty());
+    let text = lesson.write_homework().text;
+    let [_, wait] = text.lines().collect::<Vec<_>>()[..] else { panic!("{text}") };
+    assert!(wait.starts_with("advance ") && wait.ends_with('s'), "{text}");
 }
 
 /// A student at a terminal.

@@ -90,7 +90,7 @@ fn solve_chapter(lesson: &mut Lesson, console: &mut Console) -> Result<Vec<Strin
             lesson.play_solution(&solution, console)?;
             let is_own = false;
             lesson.record_solved(is_own);
-            for goal in lesson.unmet_goals() {
+            for goal in lesson.missing_goals()? {
                 warnings.push(format!("{MISSES_GOAL}: {goal}"));
             }
         }

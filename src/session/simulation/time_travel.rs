@@ -263,9 +263,14 @@ impl Simulation {
     /// Returns a copy of the cluster as it was at the checkpoint, in the present shape. The session
     /// must have no data directory.
     pub fn cluster_at_checkpoint(&self) -> Result<Cluster, CommandError> {
+        self.copy_of_cluster(self.journal.checkpoint())
+    }
+
+    /// Replays the first `entries` of the past in memory, in the present shape.
+    fn copy_of_cluster(&self, entries: usize) -> Result<Cluster, CommandError> {
         let mut past = self.replayable_past().map_err(cannot_go_back)?;
         let config = self.config_for(&past);
-        past.truncate(self.journal.checkpoint());
+        past.truncate(entries);
         let options = self.cluster().world_view().test_options;
         let (memory, is_recording, interrupt) = (Backing::Memory, false, &self.interrupt);
         replay(config, options, memory, is_recording, &mut past, interrupt, &mut NoProgress)
@@ -304,6 +309,15 @@ impl Simulation {
             Some(count) => self.return_to_first(count),
             None => Ok(false),
         }
+    }
+
+    /// Returns to `before` if Ctrl-C has stopped the next command, unless that was a wait.
+    pub fn undo_stopped_command(&mut self, before: Bookmark) -> Result<bool, CommandError> {
+        let Some(last) = self.journal.past().next_back() else { return Ok(false) };
+        if last.id <= before.0 || !last.was_interrupted() || last.interrupted_wait().is_some() {
+            return Ok(false);
+        }
+        self.despite_interrupt(|simulation| simulation.return_to(before))
     }
 
     fn count_entries_until(&self, Bookmark(id): Bookmark) -> Option<usize> {

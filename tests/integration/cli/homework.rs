@@ -2,10 +2,15 @@
 
 use std::fs;
 
+use proptest::collection::vec;
+use proptest::sample::select;
+use proptest::strategy::{Strategy, ValueTree};
+use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cli::{kvsim, text};
+use crate::cli::lessons::SOLUTIONS;
+use crate::cli::{kvsim, objects, text};
 
 /// The second exercise needs the first one's node to be down.
 const LESSON: &str = "\
@@ -51,7 +56,16 @@ impl Class {
 
     /// Takes the lesson, and returns the file that `save` then writes.
     fn take(&self, lines: &str) -> String {
-        let commands = format!("lesson lesson.kvsim; {lines}; save mine.kvsim --yes");
+        self.take_file("lesson.kvsim", lines)
+    }
+
+    fn take_handout(&self, lines: &str) -> String {
+        self.write("handout.kvsim", self.run(&["lesson", "lesson.kvsim", "--handout"]).1);
+        self.take_file("handout.kvsim", lines)
+    }
+
+    fn take_file(&self, name: &str, lines: &str) -> String {
+        let commands = format!("lesson {name}; {lines}; save mine.kvsim --yes");
         let (_, output) = self.run(&["--ephemeral", "-c", &commands]);
         assert!(output.contains("Saved mine.kvsim"), "{output}");
         self.read("mine.kvsim")
@@ -86,8 +100,8 @@ fn saved_file_has_each_answer_under_its_marker() {
         class.take("nodes; put x 1; a; kill node3; back; nodes; kill node1; get a; kill node2");
     let expected = "\
         # answer to question 1: Which?\na  # This\n\n\
-        # answer to exercise 1: Kill node1.\nkill node1\n\n\
-        # answer to exercise 2: Kill another.\nget a\nkill node2\n\n\
+        # answer to exercise 1: Kill node1.\nkill node1\n# solved\n\n\
+        # answer to exercise 2: Kill another.\nget a\nkill node2\n# solved\n\n\
         # answer to exercise 3: Add a node.\n";
     assert_eq!(file, expected);
 
@@ -106,8 +120,10 @@ fn json_has_each_result() {
     let result: Value = serde_json::from_str(&output).unwrap();
     assert_eq!([&result["solved"], &result["exercises"]], [1, 3]);
     let missing = ["nodes down: exactly 2 (now 1)"];
-    let second =
-        json!({ "task": "Kill another.", "solved": false, "reached": true, "missing": missing });
+    let second = json!({
+        "task": "Kill another.", "solved": false, "reached": true, "missing": missing,
+        "skipped": false, "solution_played": false,
+    });
     assert_eq!(result["results"][1], second);
     assert_eq!(
         result["questions"],
@@ -120,23 +136,176 @@ fn each_exercise_is_graded_by_itself() {
     let class = Class::new(LESSON);
     let [solved, unsolved] = ["Solved", "Not solved"];
     for (moves, expected) in [
-        // The teacher's solution stands in for a wrong or a missing one.
-        (["kill node3", "kill node2", "addnode x"], [unsolved, solved, solved]),
-        (["", "kill node2", "addnode x"], [unsolved, solved, solved]),
+        // Wrong moves are undone, and the teacher's solution does not stand in for them.
+        (["kill node3", "kill node2", "addnode x"], [unsolved, unsolved, solved]),
+        (["", "kill node2; kill node3", "addnode x"], [unsolved, solved, solved]),
         // Neither a leftover move nor a wrong one counts for the next exercise.
         (["kill node1; kill node2", "", "addnode x"], [solved, unsolved, solved]),
-        (["kill node2", "", ""], [unsolved, unsolved, unsolved]),
-        (["config nodes 4; begin", "kill node2", "solution"], [unsolved, solved, unsolved]),
+        (["kill node2", "", ""], [unsolved, "Not reached", unsolved]),
+        (["config nodes 4; begin", "kill 2; kill all", "solution"], [unsolved; 3]),
     ] {
         assert_eq!(class.results(&answers(&moves)), expected, "{moves:?}");
     }
 }
 
 #[test]
-fn grading_goes_on_at_the_next_chapter_without_a_solution() {
-    let class = Class::new(&LESSON.replace("# solution: kill node1\n", ""));
-    let results = class.results(&answers(&["", "kill node1; kill node2", "addnode x"]));
-    assert_eq!(results, ["Not solved", "Not reached", "Solved"]);
+fn exercise_after_a_skip_is_graded_on_the_students_cluster() {
+    let class = Class::new(LESSON);
+    let file = class.take_handout("a; kill node3; next; kill node2; kill node3");
+    assert!(file.contains("kill node3\n# skipped\n\n"), "{file}");
+    assert_eq!(class.results(&file), ["Not solved", "Solved", "Not solved"]);
+    assert!(class.grade(file).1.contains("The student skipped it."));
+
+    // On the teacher's solution, this one move would be enough.
+    let file = class.take_handout("a; next; kill node2");
+    assert_eq!(class.results(&file), ["Not solved"; 3]);
+}
+
+#[test]
+fn played_solution_is_replayed_and_named() {
+    let class = Class::new(LESSON);
+    for way in ["solution", "next"] {
+        let file = class.take(&format!("b; {way}; kill node2"));
+        assert_eq!(class.results(&file), ["Not solved", "Solved", "Not solved"]);
+        assert!(class.grade(file).1.contains("The lesson played its solution."));
+    }
+}
+
+#[test]
+fn stricter_goal_of_the_teacher_keeps_the_students_cluster() {
+    let class = Class::new(LESSON);
+    let file = class.take("b; kill node1; kill node2");
+    class.write("lesson.kvsim", LESSON.replace("# solution: kill node1", "# goal: reads = 1"));
+    assert_eq!(class.results(&file), ["Not solved", "Solved", "Not solved"]);
+}
+
+#[test]
+fn goal_that_holds_by_itself_counts_only_if_the_student_got_there() {
+    let class = Class::new(
+        "# exercise: Kill one.\n# goal: nodes_down = 1\n\
+         # continue: Two\n# exercise: Restart it.\n# goal: nodes_down = 0\n",
+    );
+    assert_eq!(class.results(&class.take("get a")), ["Not solved", "Not reached"]);
+    assert_eq!(class.results(&class.take("next; next")), ["Not solved", "Solved"]);
+}
+
+#[test]
+fn answers_follow_their_tasks() {
+    let class = Class::new(LESSON);
+    let file = class.take("b; kill node1; kill node2; next; addnode x");
+    let new = "# chapter: New\n# question: New?\n# right: Yes\n# wrong: No\n\
+               # exercise: Write.\n# goal: writes = 1\n";
+    class.write("lesson.kvsim", format!("{new}{LESSON}"));
+    assert_eq!(class.results(&file), ["Not solved", "Solved", "Solved", "Solved"]);
+    let (_, output) = class.grade(&file);
+    assert!(output.ends_with("Not answered: New?\nRight (b): Which?\n"), "{output}");
+}
+
+#[test]
+fn answer_that_fits_badly_gets_a_warning() {
+    let class = Class::new(LESSON);
+    let file = class.take("b; kill node1; kill node2; next; addnode x");
+    for (lesson, warning) in [
+        (
+            LESSON.replace("Which?", "What?"),
+            "line 1: graded as question 1 by its number, but it answers 'Which?'",
+        ),
+        (
+            LESSON.replace("# wrong: This\n# right: That", "# right: That\n# wrong: This"),
+            "line 2: graded as b, but its text is that of choice a",
+        ),
+        (
+            LESSON.replace("# exercise: Kill another.\n# goal: nodes_down = 2\n", ""),
+            "line 8: the answer to exercise 2 fits no task",
+        ),
+    ] {
+        class.write("lesson.kvsim", lesson);
+        let (code, output) = class.grade(&file);
+        assert_eq!((code, output.matches("warning:").count()), (0, 1), "{output}");
+        assert!(output.ends_with(&format!("warning: {warning}\n")), "{output}");
+    }
+}
+
+#[test]
+fn each_file_of_a_class_gets_a_result() {
+    let class = Class::new(LESSON);
+    class.write("007", class.take("b; kill node1; kill node2; next; addnode x"));
+    class.write("=1+1", format!("# answer to question 1\na\n{}", answers(&["kil; kill node1"])));
+    class.write("twice", "# answer to question 1\na\nb\n");
+    let grade = |format| {
+        let files = ["twice", "007", "=1+1"];
+        class.run(
+            &[&["lesson", "lesson.kvsim", "--format", format, "--answer"], &files[..]].concat(),
+        )
+    };
+
+    let expected = "\
+        file,exercise_1,exercise_2,exercise_3,question_1,solved,exercises,right,questions,\
+        remarks,error\n\
+        twice,,,,,,,,,,line 3: a question takes only one answer\n\
+        '007,1,1,1,1,3,3,1,1,,\n\
+        '=1+1,1,0,0,0,1,3,0,1,\"refused line 4, `kil`: unknown command 'kil'\",\n";
+    assert_eq!(grade("csv"), (1, expected.to_owned()));
+
+    let results = objects(grade("json").1.as_bytes());
+    let column = |name: &str| results.iter().map(|it| it[name].clone()).collect::<Value>();
+    assert_eq!(column("file"), json!(["twice", "007", "=1+1"]));
+    assert_eq!(column("ok"), json!([false, true, false]));
+    assert_eq!(results[2]["refused"][0]["command"], "kil");
+
+    let (_, output) = grade("text");
+    assert!(output.starts_with("== twice\ntwice was not graded: line 3"), "{output}");
+    assert!(output.contains("== 007\nSolved 3 of 3") && output.contains("Refused: line 4, `kil`"));
+
+    let (code, output) = class.run(&["lesson", "lesson.kvsim", "--answer", "missing", "007"]);
+    assert!(code == 1 && output.contains("missing was not graded") && output.contains("Solved 3"));
+}
+
+#[test]
+fn handout_gives_nothing_away() {
+    let class = Class::new(
+        "#: One.\n# It is b.\n#: Two.\n\n\n# Question: Which?\n  #WRONG: This\n# Right : That\n\
+         # Why: Because.\n# Exercise: Kill.\n# Goal: nodes_down = 1\n# Solution: kill node1\n\
+         # or else kill node2\n",
+    );
+    let expected = "# handout\n#: One.\n\n#: Two.\n\n# Question: Which?\n# choice: This\n\
+                    # choice: That\n# Exercise: Kill.\n# Goal: nodes_down = 1\n";
+    assert_eq!(class.run(&["lesson", "lesson.kvsim", "--handout"]), (0, expected.to_owned()));
+    class.write("lesson.kvsim", expected);
+    assert_eq!(class.run(&["lesson", "lesson.kvsim", "--handout"]).1, expected);
+
+    let (_, second) = class.run(&["lesson", "2", "--handout"]);
+    assert_eq!(second.matches("# chapter:").count(), 1, "{second}");
+    assert_eq!(class.run(&["lesson", "2", "--handout", "--answer", "x"]).0, 2);
+}
+
+/// Students mix right moves with wrong ones, skips and second tries.
+#[test]
+#[ignore = "slow"]
+fn grade_is_what_random_students_saw() {
+    let mut runner = TestRunner::deterministic();
+    for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
+        let class = Class::new("");
+        let number = number.to_string();
+        // Further chapters keep the student from leaving the lesson by `next`.
+        let more = "# chapter: More\n#: More.\n".repeat(9);
+        class.write("handout.kvsim", class.run(&["lesson", &number, "--handout"]).1 + &more);
+        let moves = vec!["a", "a", right, right, wrong, "next", "back", "again"];
+        for _ in 0..4 {
+            let student = vec(select(moves.clone()), 2..9).new_tree(&mut runner).unwrap().current();
+            let lines = student.join("\n");
+            class.write("keys", format!("lesson handout.kvsim\n{lines}\nsave mine.kvsim --yes\n"));
+            let (_, screen) = class.run(&["--ephemeral", "run", "--trust", "keys"]);
+
+            let (_, grade) = class.run(&["lesson", &number, "--answer", "mine.kvsim"]);
+            let graded = grade.matches("\nSolved: ").count();
+            let file = class.read("mine.kvsim");
+            assert_eq!(graded, file.matches("\n# solved\n").count(), "{file}{grade}");
+            // A chapter that begins again shows its title again, and the best try counts.
+            let tries = screen.split("--- Lesson").map(|it| it.matches("=> Solved").count());
+            assert_eq!(Some(graded), tries.max(), "{screen}{grade}");
+        }
+    }
 }
 
 #[test]
@@ -205,7 +374,7 @@ fn file_is_graded_as_people_save_it() {
 fn ambiguous_file_is_not_graded() {
     let class = Class::new(LESSON);
     for (file, problem) in [
-        ("# answer to exercise 4\n", "line 1: the lesson has no exercise 4"),
+        ("<!doctype html>\nkill node1\n", "it is a saved page"),
         ("# answer to exercise 1\n# answer to exercise 1\n", "line 2: exercise 1 has a second"),
         ("kill node1\n# answer to exercise 1\n", "line 1 has a command before the first marker"),
         ("# answer to question 1\na\nb\n", "line 3: a question takes only one answer"),
@@ -214,7 +383,7 @@ fn ambiguous_file_is_not_graded() {
         let (code, output) = class.grade(file);
         let output = output.replace('\n', " ");
         assert_eq!(code, 1);
-        assert!(output.contains(problem) && output.contains("nothing was graded"), "{output}");
+        assert!(output.contains(problem) && output.contains("was not graded"), "{output}");
     }
 }
 
@@ -254,8 +423,7 @@ fn guide_shows_a_whole_round() {
     assert!(handout.contains("# choice: This\n# choice: That\n"), "{handout}");
     let output = text(&output.stdout);
     assert!(output.contains("Your answer is a.") && !output.contains("answer is b"), "{output}");
-    assert!(output.contains("class/ann.kvsim\nSolved 2 of 3 exercises.\n"), "{output}");
-    assert!(output.contains("Wrong (a): Which?"), "{output}");
+    assert!(output.ends_with("class/ann.kvsim,0,1,1,0,2,3,0,1,,\n"), "{output}");
 
     // The handout alone cannot judge a choice.
     let (_, output) = class.run(&["lesson", "handout.kvsim", "--answer", "class/ann.kvsim"]);

@@ -722,7 +722,7 @@ fn goal_measures_track_cluster_state() {
 #[test]
 fn invalid_lesson_reports_its_error() {
     for (lesson, problem) in [
-        ("put a 1\n", "it has no exercise"),
+        ("put a 1\n", "the lesson has no exercise"),
         ("# exercise: x\n# goal: nodes = 3\n", "with an unmet goal"),
         (
             "# exercise: x\n# goal: nodes = 4\n# gaol: faults = 0\n",

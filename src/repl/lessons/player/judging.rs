@@ -1,0 +1,82 @@
+//! Decides whether the open exercise is solved, and keeps the student's attempt at it.
+
+use super::{Lesson, TYPED_BY_LESSON};
+use crate::command::CommandError;
+use crate::repl::console::Console;
+use crate::repl::lessons::homework::{Attempt, Outcome};
+use crate::repl::lessons::screen::print;
+use crate::session::save::SavedScript;
+
+impl Lesson {
+    /// Ends the exercise if its goals are met. Without a page, the lesson then continues.
+    pub(in crate::repl::lessons) fn check_exercise(
+        &mut self,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        if self.open_exercise().is_none() {
+            return Ok(());
+        }
+        self.baseline.follow_shape(&self.simulation)?;
+        if !self.unmet_goals().is_empty() {
+            return Ok(());
+        }
+
+        let own_moves = self.own_moves();
+        let is_own = own_moves.is_some();
+        match own_moves {
+            Some(moves) => self.keep_attempt(moves, Outcome::Solved),
+            None => self.keep_skip(Vec::new()),
+        }
+        self.show_goals(console)?;
+        self.record_solved(is_own);
+        print(if is_own { "=> Solved." } else { SOLVED_BY_LESSON }, console)?;
+        if console.has_page {
+            self.solved_at = self.simulation.bookmark();
+            return Ok(());
+        }
+        self.play_from(self.step + 1, console)
+    }
+
+    /// Returns the goals that keep the current exercise from being solved.
+    pub(in crate::repl::lessons) fn missing_goals(&mut self) -> Result<Vec<String>, CommandError> {
+        self.baseline.follow_shape(&self.simulation)?;
+        Ok(self.unmet_goals())
+    }
+
+    fn unmet_goals(&self) -> Vec<String> {
+        self.goals().into_iter().filter(|goal| !goal.is_met).map(|goal| goal.text).collect()
+    }
+
+    /// Returns the student's answers and moves so far, as the file that `--answer` grades.
+    pub fn write_homework(&self) -> SavedScript {
+        let mut homework = self.homework.clone();
+        if let Some(moves) = self.unsuccessful_moves() {
+            let attempt = Attempt { moves, outcome: Outcome::Open };
+            homework.attempt(self.first_on_cluster(), self.place(), attempt);
+        }
+        homework.write(&self.course.chapters)
+    }
+
+    pub(super) fn keep_attempt(&mut self, moves: Vec<String>, outcome: Outcome) {
+        self.homework.attempt(self.first_on_cluster(), self.place(), Attempt { moves, outcome });
+    }
+
+    /// Keeps the `failed` moves, which are undone, and what the lesson has played in their place.
+    pub(super) fn keep_skip(&mut self, failed: Vec<String>) {
+        let played = self.simulation.lines_since_checkpoint();
+        self.keep_attempt(failed, Outcome::Skipped { played });
+    }
+
+    pub(super) fn unsuccessful_moves(&self) -> Option<Vec<String>> {
+        self.open_exercise()?;
+        self.own_moves()
+    }
+
+    /// Returns the student's moves in the current exercise, or `None` if the lesson has made some.
+    fn own_moves(&self) -> Option<Vec<String>> {
+        let moves = self.simulation.lines_since_checkpoint();
+        if moves.iter().any(|line| line.ends_with(TYPED_BY_LESSON)) { None } else { Some(moves) }
+    }
+}
+
+const SOLVED_BY_LESSON: &str = "=> Solved by the lesson, so it does not count as your solution.";
