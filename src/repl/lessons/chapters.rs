@@ -18,6 +18,7 @@
 
 use std::sync::Arc;
 
+use kvsim_core::types::Duration;
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use kvsim_sim::cluster::ClusterConfig;
 
@@ -25,7 +26,7 @@ use super::ExerciseGoal;
 use super::exercise::{AllowedCommand, Exercise};
 use super::staging::Staging;
 use crate::command::settings::{self, Overrides};
-use crate::command::{FileAccess, directive, script_header};
+use crate::command::{FileAccess, directive, script_header, units};
 
 /// A chapter of the demo, or a lesson.
 #[derive(Debug, Default)]
@@ -402,6 +403,7 @@ impl Parser<'_> {
 
             // The parts of an exercise.
             "# goal:" => chapter.exercise_for(mark)?.goals.push(ExerciseGoal::parse(text)?),
+            "# settle:" => chapter.exercise_for(mark)?.settle = Some(settle_time(text)?),
             "# hint:" => append(&mut chapter.exercise_for(mark)?.hint, text),
             "# solution:" => chapter.exercise_for(mark)?.solution.push(text.to_owned()),
             "# allowed:" => {
@@ -475,14 +477,23 @@ impl Parser<'_> {
     }
 }
 
+fn settle_time(text: &str) -> Result<Duration, String> {
+    // The student waits for this time after each move that meets the goals.
+    const LONGEST: Duration = Duration::from_secs(600);
+    match units::duration(text) {
+        Some(duration) if duration <= LONGEST => Ok(duration),
+        _ => Err("`# settle:` takes a duration of up to 10m, such as 5s".to_owned()),
+    }
+}
+
 /// Appends another line to a text, separated by a space.
 fn append(text: &mut String, line: &str) {
     *text = format!("{text} {line}").trim().to_owned();
 }
 
 #[rustfmt::skip]
-const MARKS: [&str; 19] = [
+const MARKS: [&str; 20] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",
     "# wrong:", "# choice:", "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:",
-    "# solution:", "# scene:", "# headline:", "# clients:",
+    "# settle:", "# solution:", "# scene:", "# headline:", "# clients:",
 ];

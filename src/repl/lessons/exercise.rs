@@ -1,5 +1,7 @@
 //! An exercise, and the commands that it allows.
 
+use kvsim_core::types::Duration;
+
 use super::ExerciseGoal;
 use crate::command::{grammar, split};
 use crate::session::input::parse_line;
@@ -13,6 +15,8 @@ pub struct Exercise {
     pub allowed: Vec<AllowedCommand>,
     /// The goals, at least one.
     pub goals: Vec<ExerciseGoal>,
+    /// If set, the goals must also hold this much later.
+    pub settle: Option<Duration>,
     /// A hint; may be empty.
     pub hint: String,
     /// The lines of a solution; may be empty.

@@ -8,6 +8,7 @@ mod subject;
 
 use std::cmp::Ordering;
 
+use kvsim_core::types::Time;
 use kvsim_sim::cluster::Cluster;
 
 pub(crate) use self::baseline::Baseline;
@@ -88,6 +89,16 @@ impl ExerciseGoal {
             None => self.text.clone(),
         };
         GoalStatus { text, is_met }
+    }
+
+    /// Returns the goal's text if it should last, but does not hold on the `later` cluster.
+    pub(super) fn lapse(&self, later: &Cluster, baseline: &Baseline) -> Option<&str> {
+        if self.subject.depends_on_waiting() {
+            return None;
+        }
+        // Only the clients' measures, which are left out above, ask for the last change.
+        let value = self.subject.read(later, Time::default(), baseline);
+        if value.is_ok_and(|value| self.is_met_by(&value, later)) { None } else { Some(&self.text) }
     }
 
     fn is_met_by(&self, value: &Value, cluster: &Cluster) -> bool {

@@ -23,7 +23,7 @@
 
 use std::iter;
 
-use kvsim_core::types::Time;
+use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
@@ -31,7 +31,7 @@ use super::Simulation;
 use super::journal::{
     Action, Branch, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
 };
-use super::replay::{NEW_SESSION, ReplayError, replay};
+use super::replay::{NEW_SESSION, ReplayError, check_interrupt, replay};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Effect, Response, UsageError};
@@ -264,6 +264,15 @@ impl Simulation {
     /// must have no data directory.
     pub fn cluster_at_checkpoint(&self) -> Result<Cluster, CommandError> {
         self.copy_of_cluster(self.journal.checkpoint())
+    }
+
+    /// Returns a copy of the cluster on which `duration` has passed. The session must have no data
+    /// directory.
+    pub fn cluster_after(&self, duration: Duration) -> Result<Cluster, CommandError> {
+        let mut cluster = self.copy_of_cluster(usize::MAX)?;
+        cluster.advance_with_progress(duration, |_| {});
+        check_interrupt(&self.interrupt).map_err(cannot_go_back)?;
+        Ok(cluster)
     }
 
     /// Replays the first `entries` of the past in memory, in the present shape.

@@ -279,6 +279,23 @@ fn handout_gives_nothing_away() {
     assert_eq!(class.run(&["lesson", "2", "--handout", "--answer", "x"]).0, 2);
 }
 
+#[test]
+fn goal_must_last_if_the_exercise_settles() {
+    let lesson = "kill node3\nput a 1\n# exercise: Leave node3 without a.\n\
+                  # goal: value of a on node3 = (nil)\n# goal: seconds < 4\n";
+    let class = Class::new(lesson);
+    assert_eq!(class.results("restart node3"), ["Solved"]);
+
+    class.write("lesson.kvsim", format!("{lesson}# settle: 5s\n"));
+    assert_eq!(class.results("restart node3"), ["Not solved"]);
+    let (_, output) = class.run(&["--ephemeral", "-c", "lesson lesson.kvsim; restart node3"]);
+    assert!(output.contains("(nil) on node3\" holds now, but not 5s later"), "{output}");
+    assert_eq!(class.results("partition node3; restart node3"), ["Solved"]);
+
+    class.write("lesson.kvsim", format!("{lesson}# settle: 1h\n"));
+    assert!(class.grade("").1.contains("line 6: `# settle:` takes a duration of up to"));
+}
+
 /// Students mix right moves with wrong ones, skips and second tries.
 #[test]
 #[ignore = "slow"]

@@ -168,6 +168,12 @@ impl Subject {
         matches!(self, Subject::Setting(setting) if setting.choices == Level::NAMES)
     }
 
+    /// Returns true for the time itself, and for the measures of the last `advance`.
+    pub fn depends_on_waiting(&self) -> bool {
+        let Subject::Measure(measure) = self else { return false };
+        measure.unit == Unit::Seconds || measure.period == Period::Clients
+    }
+
     pub fn is_yes_or_no(&self) -> bool {
         matches!(self, Subject::Cached { .. } | Subject::State(_))
     }

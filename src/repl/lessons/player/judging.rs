@@ -2,6 +2,7 @@
 
 use super::{Lesson, TYPED_BY_LESSON};
 use crate::command::CommandError;
+use crate::command::numbers::duration_literal;
 use crate::repl::console::Console;
 use crate::repl::lessons::homework::{Attempt, Outcome};
 use crate::repl::lessons::screen::print;
@@ -19,6 +20,11 @@ impl Lesson {
         self.baseline.follow_shape(&self.simulation)?;
         if !self.unmet_goals().is_empty() {
             return Ok(());
+        }
+        let lapsed = self.lapsed_goals()?;
+        if !lapsed.is_empty() {
+            self.show_goals(console)?;
+            return Ok(self.say(&format!("Not solved yet: {}.", lapsed.join("; ")), console)?);
         }
 
         let own_moves = self.own_moves();
@@ -40,11 +46,23 @@ impl Lesson {
     /// Returns the goals that keep the current exercise from being solved.
     pub(in crate::repl::lessons) fn missing_goals(&mut self) -> Result<Vec<String>, CommandError> {
         self.baseline.follow_shape(&self.simulation)?;
-        Ok(self.unmet_goals())
+        let unmet = self.unmet_goals();
+        if unmet.is_empty() { self.lapsed_goals() } else { Ok(unmet) }
     }
 
     fn unmet_goals(&self) -> Vec<String> {
         self.goals().into_iter().filter(|goal| !goal.is_met).map(|goal| goal.text).collect()
+    }
+
+    /// Returns the goals that no longer hold after the time of `# settle:`. That time passes on a
+    /// copy of the cluster, so that the student can go on from the present.
+    fn lapsed_goals(&self) -> Result<Vec<String>, CommandError> {
+        let Some(exercise) = self.exercise() else { return Ok(Vec::new()) };
+        let Some(settle) = exercise.settle else { return Ok(Vec::new()) };
+        let later = self.simulation.cluster_after(settle)?;
+        let lapsed = exercise.goals.iter().filter_map(|goal| goal.lapse(&later, &self.baseline));
+        let time = duration_literal(settle);
+        Ok(lapsed.map(|goal| format!("\"{goal}\" holds now, but not {time} later")).collect())
     }
 
     /// Returns the student's answers and moves so far, as the file that `--answer` grades.
