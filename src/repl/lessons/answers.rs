@@ -94,6 +94,17 @@ impl Answers {
         Ok(answers)
     }
 
+    /// Returns true if a task after `place` has an answer, up to the end of the chapter `last`.
+    pub fn go_on(&self, (chapter, step): Place, last: usize) -> bool {
+        let mut later = self.by_task.range((chapter, step + 1)..(last + 1, 0));
+        later.any(|(_, answer)| !answer.is_empty())
+    }
+
+    /// Returns false if the file does not say how its exercises ended, like one written by hand.
+    pub fn tell_outcomes(&self) -> bool {
+        self.by_task.values().any(|answer| answer.passed.is_some())
+    }
+
     /// Gives each section's answer to its task.
     fn assign(&mut self, sections: Vec<Section>, tasks: &[Task]) {
         let by_text = match_texts(&sections, tasks);

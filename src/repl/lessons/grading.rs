@@ -80,6 +80,8 @@ fn try_to_grade(
     }
 
     let results = replay.results(&answers);
+    let doubts = replay.doubts(&answers);
+    answers.warnings.extend(doubts);
     Ok(Grade {
         solved: results.iter().filter(|result| result.solved).count(),
         exercises: results.len(),
@@ -120,9 +122,8 @@ impl Replay<'_> {
             }
 
             // If the student stopped here, a later goal that holds by itself was never seen.
-            let last = chapters::last_on_cluster(&self.lesson.course.chapters, place.0);
-            let mut later = answers.by_task.range((place.0, place.1 + 1)..(last + 1, 0));
-            if !is_solved && answer.passed.is_none() && later.all(|(_, it)| it.is_empty()) {
+            let last = self.last_on_cluster(place);
+            if !is_solved && answer.passed.is_none() && !answers.go_on(place, last) {
                 self.lesson.skip_to_end_of(last);
             } else {
                 self.lesson.play_from(place.1 + 1, self.console)?;
@@ -193,8 +194,13 @@ impl Replay<'_> {
         for Task { place, step, .. } in tasks(&self.lesson.course.chapters) {
             let ChapterStep::Exercise(exercise) = step else { continue };
             let missing = self.missing.get(&place);
-            let solved = missing.map_or(self.lesson.homework.has_solved(place), Vec::is_empty);
             let answer = answers.by_task.get(&place);
+            // Goals that hold without a move count only if the student has got to see them.
+            let was_seen = !answers.tell_outcomes() || answer.is_some_and(|it| !it.is_empty());
+            let solved = match missing {
+                Some(missing) => missing.is_empty(),
+                None => was_seen && self.lesson.homework.has_solved(place),
+            };
             results.push(ExerciseResult {
                 task: exercise.text.clone(),
                 solved,
@@ -205,6 +211,30 @@ impl Replay<'_> {
             });
         }
         results
+    }
+
+    /// Returns a warning for each unsolved exercise at which the student may have seen another run.
+    fn doubts(&self, answers: &Answers) -> Vec<String> {
+        let mut doubts = Vec::new();
+        for Task { marker, place, .. } in tasks(&self.lesson.course.chapters) {
+            if self.missing.get(&place).is_none_or(Vec::is_empty) {
+                continue;
+            }
+            match answers.by_task.get(&place).and_then(|answer| answer.passed) {
+                Some(Passed::Solved) => {
+                    doubts.push(format!("{marker} is marked as solved, but misses these goals"));
+                }
+                None if answers.go_on(place, self.last_on_cluster(place)) => doubts.push(format!(
+                    "the file does not say how {marker} ended, so no solution was played for it"
+                )),
+                _ => {}
+            }
+        }
+        doubts
+    }
+
+    fn last_on_cluster(&self, (chapter, _): Place) -> usize {
+        chapters::last_on_cluster(&self.lesson.course.chapters, chapter)
     }
 }
 

@@ -117,6 +117,11 @@ impl Homework {
         self.saved_attempt(place).is_some_and(Attempt::has_solved)
     }
 
+    fn has_solved_in_any_run(&self, place: Place) -> bool {
+        let Some(Runs { current, earlier }) = self.runs_at(place) else { return false };
+        [current, earlier].iter().any(|run| run.get(&place).is_some_and(Attempt::has_solved))
+    }
+
     fn saved_attempt(&self, place: Place) -> Option<&Attempt> {
         self.runs_at(place)?.best().get(&place)
     }
@@ -128,6 +133,7 @@ impl Homework {
     /// Writes the file. A task without an answer has its marker too.
     pub fn write(&self, chapters: &[Chapter]) -> SavedScript {
         let mut sections = Vec::new();
+        let mut caveats = Vec::new();
         for Task { marker, place, step } in tasks(chapters) {
             let mut section = format!("# answer to {marker}: {}\n", step.task_text());
             if let ChapterStep::Question(question) = step
@@ -139,14 +145,20 @@ impl Homework {
                 section += &format!("{line}\n");
             }
             sections.push(section);
+            if !self.has_solved(place) && self.has_solved_in_any_run(place) {
+                caveats.push(format!(
+                    "the file has your best try from start to end, which did not solve {marker}"
+                ));
+            }
         }
 
         let attempts = self.runs.values().flat_map(|runs| runs.best().values());
-        let caveats = attempts
+        let refused = attempts
             .flat_map(Attempt::lines)
             .filter(|line| opens_file(line))
             .map(|line| format!("`{line}` opens a file, so grading will refuse it"));
-        SavedScript { text: sections.join("\n"), caveats: caveats.collect() }
+        caveats.extend(refused);
+        SavedScript { text: sections.join("\n"), caveats }
     }
 }
 

@@ -176,6 +176,7 @@ fn stricter_goal_of_the_teacher_keeps_the_students_cluster() {
     let class = Class::new(LESSON);
     let file = class.take("b; kill node1; kill node2");
     class.write("lesson.kvsim", LESSON.replace("# solution: kill node1", "# goal: reads = 1"));
+    assert!(class.grade(&file).1.contains("warning: exercise 1 is marked as solved, but misses"));
     assert_eq!(class.results(&file), ["Not solved", "Solved", "Not solved"]);
 }
 
@@ -187,6 +188,27 @@ fn goal_that_holds_by_itself_counts_only_if_the_student_got_there() {
     );
     assert_eq!(class.results(&class.take("get a")), ["Not solved", "Not reached"]);
     assert_eq!(class.results(&class.take("next; next")), ["Not solved", "Solved"]);
+
+    let class = Class::new(
+        "# exercise: Kill one.\n# goal: nodes_down = 1\n\
+         # continue: Two\n# exercise: Keep it down.\n# goal: nodes_down > 0\n",
+    );
+    assert_eq!(class.results(&class.take("kill node1")), ["Solved", "Not reached"]);
+    assert_eq!(class.results(&class.take("kill node1; next")), ["Solved", "Solved"]);
+}
+
+#[test]
+fn file_that_does_not_tell_a_skip_gets_a_warning() {
+    let (_, output) = Class::new(LESSON).grade(answers(&["", "kill node2"]));
+    assert!(output.contains("warning: the file does not say how exercise 1 ended"), "{output}");
+    assert_eq!(output.matches("warning:").count(), 1, "{output}");
+}
+
+#[test]
+fn save_names_an_exercise_that_only_another_try_solved() {
+    let commands = "lesson lesson.kvsim; b; next; kill node2; again; b; kill node1; save a.kvsim";
+    let (_, output) = Class::new(LESSON).run(&["--ephemeral", "-c", commands]);
+    assert!(output.contains("which did not solve exercise 1"), "{output}");
 }
 
 #[test]
