@@ -249,8 +249,9 @@ fn stop_at_key1(line: &str) -> StoppedCommand {
     let directory = tempfile::tempdir().unwrap();
     let keys: Vec<String> = (1..=200).map(|number| format!("key{number}")).collect();
     fs::write(directory.path().join("keys.tsv"), keys.join("\tv\n") + "\tv\n").unwrap();
+    // `fill` and `load` wait out one timeout in their check. Ctrl-C must come within the next one.
     let mut client = Command::new(env!("CARGO_BIN_EXE_kvsim"))
-        .args(["client", "--peers", &first.address(), "--timeout", "60s", "--format", "json"])
+        .args(["client", "--peers", &first.address(), "--timeout", "10s", "--format", "json"])
         .current_dir(directory.path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
