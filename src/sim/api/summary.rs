@@ -122,8 +122,7 @@ fn stats_notes(nodes: &[NodeReport], is_partial: bool) -> Vec<String> {
     let mut notes = down_note(&down_names, &format!("its {effect}"), &format!("their {effect}"));
 
     if !down_names.is_empty() && nodes.iter().any(|node| node.store.tombstones > 0) {
-        let reason = "none is purged until every node is up or removed";
-        notes.push(format!("tombstones are waiting for {}, because {reason}", list(&down_names)));
+        notes.push("no tombstone is purged until every node is up or removed".to_owned());
     }
     notes
 }

@@ -333,8 +333,7 @@ fn expired_values_free_their_bytes_during_outage() {
     cluster.advance(Duration::from_secs(700));
     let stats = cluster.inspect().stats();
     assert!(stats.nodes.iter().all(|node| node.store.log_bytes < 40_000), "{stats:?}");
-    let note = "tombstones are waiting for node3, because none is purged until every node is up \
-                or removed";
+    let note = "no tombstone is purged until every node is up or removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
     assert_eq!(cluster.get([7], &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);
