@@ -88,7 +88,8 @@ impl World {
             None => self.scan_keys()?.keys,
         };
         self.sort_by_bytes(&mut keys)?;
-        Ok(keys.iter().map(|key| key.bytes().to_vec()).collect())
+        // This reuses the memory of the list.
+        Ok(keys.into_iter().map(|key| key.bytes().to_vec()).collect())
     }
 
     /// Sorts `keys` in byte order. A long list is split at its median and sorted in halves, so that
@@ -132,6 +133,9 @@ impl World {
     /// Like [`World::stored_keys`], but fails if the user interrupts it.
     pub(crate) fn scan_keys(&self) -> Result<StoredKeys, Error> {
         let mut stored = self.no_keys();
+        // A list that grows leaves smaller copies behind, which the allocator keeps for a while.
+        let counts = self.hosts.processes().map(|(_, it)| it.replica().store().stats().keys);
+        stored.keys.reserve(counts.max().unwrap_or(0) as usize);
         for shard in self.shard_ranges() {
             self.check_interrupt()?;
             self.add_keys(&mut stored, shard, |_| true);
