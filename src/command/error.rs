@@ -19,6 +19,8 @@ use super::{Hints, passwords};
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
     NotHere { command: &'static str, place: &'static str, instead: String },
+    /// The moves of an exercise would run more than this many events.
+    OverBudget { events: u64 },
     /// No command has this name.
     UnknownCommand { typed: String, hint: String },
     /// A shell command was typed at the prompt. `line` is its shell form.
@@ -145,6 +147,7 @@ impl UsageError {
             Self::NoOtherSide => Some("partition"),
             Self::TransactionExists { .. } => Some("begin"),
             Self::UnknownEscape { .. }
+            | Self::OverBudget { .. }
             | Self::NoTransaction { .. }
             | Self::CommitInFlight { .. } => None,
             Self::UnclosedQuote { .. }
@@ -162,6 +165,12 @@ impl UsageError {
         match self {
             Self::NotHere { command, place, instead } => {
                 error(format!("`{command}` is not allowed in {place}")).hint(instead.to_owned())
+            }
+            Self::OverBudget { events } => {
+                let budget = counted(*events, "event");
+                error(format!("this would exceed the exercise's budget of {budget}"))
+                    .unchanged()
+                    .hint("wait less, or use fewer clients or keys; `back` refunds a move")
             }
             Self::UnknownCommand { typed, hint } => {
                 error(format!("unknown command '{typed}'")).hint(hint)

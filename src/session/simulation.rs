@@ -12,6 +12,7 @@
 //! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`,
 //! `tests/integration/fuzzing/sessions.rs` and `tests/integration/fuzzing/model.rs`.
 
+mod budget;
 mod data_dir;
 mod early_input;
 mod journal;
@@ -36,13 +37,14 @@ use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{Backend, Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
+use self::budget::{Budget, Effort};
 pub use self::data_dir::DataDir;
 pub use self::early_input::EarlyInput;
 pub use self::journal::Branch;
 use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
 use self::player::Player;
-use self::replay::{ReplayError, replay};
+use self::replay::{Limits, ReplayError, replay};
 pub use self::time_travel::Bookmark;
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
@@ -69,6 +71,8 @@ pub struct Simulation {
     fresh_config: ClusterConfig,
     directory: Option<DataDir>,
     interrupt: CtrlC,
+    budget: Option<Budget>,
+    effort: Effort,
     /// The unfinished `advance` entry of [`Simulation::run_time`], for the page or `watch`.
     running_advance: Option<Entry>,
     /// The input for the next `load` of its pipe.
@@ -147,6 +151,8 @@ impl Simulation {
             fresh_config,
             directory,
             interrupt,
+            budget: None,
+            effort: Effort::default(),
             running_advance: None,
             early_input: None,
             title: String::new(),
@@ -213,7 +219,7 @@ impl Session for Simulation {
             Command::Simulator(SimulatorCommand::GoTo { time }) if time == now => {
                 Ok(self.present())
             }
-            _ => return self.apply(typed, parsed, progress),
+            _ => return self.apply_within_budget(typed, parsed, progress),
         };
 
         // Tell the user if the travel has left their transaction.
@@ -507,7 +513,7 @@ impl Simulation {
     }
 
     /// Runs `work` even if Ctrl-C has ended the session. A further Ctrl-C stops it.
-    fn despite_interrupt<T>(&mut self, work: impl FnOnce(&mut Simulation) -> T) -> T {
+    pub fn despite_interrupt<T>(&mut self, work: impl FnOnce(&mut Simulation) -> T) -> T {
         let was_interrupted = self.interrupt.is_set();
         self.interrupt.set(false);
         let result = work(self);
@@ -554,9 +560,9 @@ impl Simulation {
         let config = self.fresh_config.clone();
         let options = self.player.cluster.world_view().test_options;
         let is_recording = self.cluster().inspect().is_recording();
-        let interrupt = &self.interrupt;
+        let limits = Limits { interrupt: &self.interrupt, budget: None };
         let build =
-            |backing| replay(config, options, backing, is_recording, &mut [], interrupt, progress);
+            |backing| replay(config, options, backing, is_recording, &mut [], limits, progress);
         let result = match &mut self.directory {
             Some(directory) => directory.reset(&self.player.cluster.members(), build),
             None => build(Backing::Memory),
@@ -581,21 +587,25 @@ impl Simulation {
         let is_recording = self.cluster().inspect().is_recording();
         let options = self.player.cluster.world_view().test_options;
         let interrupt = &self.interrupt;
+        let limits = Limits { interrupt, budget: self.budget };
         let disk = self.directory.as_ref().map(|directory| Arc::clone(&directory.disk));
         let build = |backing| {
             let player =
-                replay(config, options, backing, is_recording, &mut past, interrupt, progress)?;
+                replay(config, options, backing, is_recording, &mut past, limits, progress)?;
             if let Some(disk) = disk {
                 store_settings(&*disk, &past, player.cluster.config())?;
             }
             Ok(player)
         };
-        self.player = match &mut self.directory {
-            Some(directory) => {
-                directory.rebuild(&self.player.cluster.members(), interrupt, build)?
-            }
-            None => build(Backing::Memory)?,
+        let result = match &mut self.directory {
+            Some(directory) => directory.rebuild(&self.player.cluster.members(), interrupt, build),
+            None => build(Backing::Memory),
         };
+        if let Err(ReplayError::OverBudget(budget)) = result {
+            self.effort.waste(budget);
+        }
+        let replaced = mem::replace(&mut self.player, result?);
+        self.effort.discard(&replaced.cluster);
         self.journal.move_to(cursor, past);
         Ok(())
     }
@@ -610,7 +620,8 @@ impl Simulation {
         let options = self.player.cluster.world_view().test_options;
         let config = self.config_for(&past);
         let is_recording = true;
-        replay(config, options, backing, is_recording, &mut past, &self.interrupt, progress)
+        let limits = Limits { interrupt: &self.interrupt, budget: None };
+        replay(config, options, backing, is_recording, &mut past, limits, progress)
     }
 
     /// Stores a changed setting in the data directory, and says how long it lasts.

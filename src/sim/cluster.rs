@@ -278,6 +278,7 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Stepping);
         let Some((at, event)) = self.world.queue.pop() else { return false };
         self.world.move_clock(at);
+        let exceeds_limit = self.world.events.add(&event);
 
         // The link is checked on arrival, so a partition also loses the messages that were already
         // under way.
@@ -290,6 +291,9 @@ impl Cluster {
             self.world.defer(event, &mut self.observers);
         } else {
             self.play(event);
+        }
+        if exceeds_limit {
+            self.halt();
         }
         self.observers.observe(&self.world, Observation::Stepped);
         true

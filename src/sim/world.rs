@@ -15,6 +15,7 @@ pub mod disk_faults;
 mod disk_reads;
 pub(crate) mod disks;
 pub mod event;
+mod event_count;
 pub mod faults;
 pub mod host;
 pub mod hosts;
@@ -45,6 +46,7 @@ use self::config::TestOptions;
 use self::ctrl_c::CtrlCFlag;
 use self::disks::ClusterDir;
 use self::event::SimEvent;
+use self::event_count::EventCount;
 use self::faults::Faults;
 use self::hosts::Hosts;
 use self::network::Network;
@@ -110,6 +112,7 @@ pub struct World {
     pub(crate) reopened_after: Option<(Time, u64)>,
     /// The flag that Ctrl-C sets.
     pub(crate) ctrl_c: CtrlCFlag,
+    pub(crate) events: EventCount,
 }
 
 impl World {
@@ -143,6 +146,7 @@ impl World {
             horizon_error: None,
             reopened_after: None,
             ctrl_c: CtrlCFlag::new(interrupt),
+            events: EventCount::default(),
             dir,
             config,
             test_options,

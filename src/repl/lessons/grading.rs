@@ -4,6 +4,9 @@
 //! of the teacher's lesson. The teacher's solutions play no part, because the student may never
 //! have had them. The commands of a script without markers apply to each exercise in turn, so there
 //! the first unsolved exercise takes all that are left.
+//!
+//! Each exercise has the student's budget of events. But a few lines can replay the past again and
+//! again, so grading has a limit of its own, at which it gives up on the rest of that cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,11 +17,11 @@ use kvsim_sim::api::recording::QuizQuestion;
 use super::answers::{Answer, Answers, Line, Passed};
 use super::chapters::{self, Chapter, ChapterStep, letter, parse_choice};
 use super::homework::{Place, Task, tasks};
-use super::player::Lesson;
+use super::player::{Course, Lesson};
+use crate::command::numbers::counted;
 use crate::command::response::{ExerciseResult, Grade, QuestionResult, RefusedMove};
-use crate::command::{CommandError, ParsedCommand, Work, escape};
+use crate::command::{CommandError, UsageError, Work, escape};
 use crate::repl::console::Console;
-use crate::repl::driver::{Driver, not_here};
 use crate::repl::lines::Script;
 use crate::session::input::{Input, parse_line};
 
@@ -32,8 +35,11 @@ pub fn grade(
     console: &mut Console,
 ) -> Result<Grade, CommandError> {
     let file = path.to_string_lossy().into_owned();
-    let error = match try_to_grade(chapters, path, console) {
-        Ok(grade) => return Ok(Grade { file, ..grade }),
+    let graded = read(chapters, path).and_then(|mut answers| {
+        grade_answers(Course::new(Rc::clone(chapters)), &mut answers, console)
+    });
+    let error = match graded {
+        Ok((grade, _)) => return Ok(Grade { file, ..grade }),
         Err(Failure::File(problem) | Failure::Command(CommandError::File { problem, .. })) => {
             problem
         }
@@ -45,7 +51,8 @@ pub fn grade(
 }
 
 /// The reason why a file has no grade.
-enum Failure {
+#[derive(Debug)]
+pub(super) enum Failure {
     File(String),
     Command(CommandError),
 }
@@ -56,42 +63,52 @@ impl From<CommandError> for Failure {
     }
 }
 
-fn try_to_grade(
-    chapters: &Rc<[Chapter]>,
-    path: &Path,
-    console: &mut Console,
-) -> Result<Grade, Failure> {
+pub(super) fn read(chapters: &[Chapter], path: &Path) -> Result<Answers, Failure> {
     let is_trusted = false;
-    let script = Script::open(path, is_trusted)?;
-    let mut answers = Answers::read(script, chapters).map_err(Failure::File)?;
-    // A mistake in the choices needs no replay to be found.
-    let questions = judge_questions(&mut answers, chapters).map_err(Failure::File)?;
+    Answers::read(Script::open(path, is_trusted)?, chapters).map_err(Failure::File)
+}
 
-    let is_recorded = false;
-    let lesson = Lesson::open(Rc::clone(chapters), is_recorded, console)?;
-    let mut replay = Replay { lesson, console, missing: BTreeMap::new(), refused: Vec::new() };
+/// Returns the grade, and the first exercise at which grading has given up, if any.
+pub(super) fn grade_answers(
+    course: Course,
+    answers: &mut Answers,
+    console: &mut Console,
+) -> Result<(Grade, Option<Place>), Failure> {
+    // A mistake in the choices needs no replay to be found.
+    let questions = judge_questions(answers, &course.chapters).map_err(Failure::File)?;
+
+    let lesson = Course { is_graded: true, ..course }.open(0, console)?;
+    let mut replay = Replay {
+        lesson,
+        console,
+        missing: BTreeMap::new(),
+        refused: Vec::new(),
+        effort: Effort::default(),
+        given_up: Vec::new(),
+    };
     if answers.has_markers {
-        replay.play_each(&answers)?;
+        replay.play_each(answers)?;
     } else if replay.skip_to_exercise()? {
-        replay.play_in_turn(&answers.unmarked)?;
+        let played = replay.play_in_turn(&answers.unmarked);
+        replay.give_up_if_over_budget(played)?;
     } else {
         let problem = "it has no markers, and the lesson has no exercise with an unmet goal";
         return Err(Failure::File(problem.to_owned()));
     }
 
-    let results = replay.results(&answers);
-    let doubts = replay.doubts(&answers);
-    answers.warnings.extend(doubts);
-    Ok(Grade {
+    let results = replay.results(answers);
+    let doubts = replay.doubts(answers);
+    let grade = Grade {
         solved: results.iter().filter(|result| result.solved).count(),
         exercises: results.len(),
         missing: results.iter().flat_map(|result| result.missing.clone()).collect(),
         results,
         questions,
         refused: replay.refused,
-        warnings: answers.warnings,
+        warnings: [answers.warnings.clone(), doubts].concat(),
         ..Grade::default()
-    })
+    };
+    Ok((grade, replay.given_up.first().copied()))
 }
 
 /// A lesson that plays a student's moves.
@@ -101,33 +118,94 @@ struct Replay<'a> {
     /// The unmet goals of each exercise that has waited for moves: none if they solved it.
     missing: BTreeMap<Place, Vec<String>>,
     refused: Vec<RefusedMove>,
+    effort: Effort,
+    /// The exercises during or after which grading has reached its limit.
+    given_up: Vec<Place>,
+}
+
+/// The work for the last exercise that has had a move.
+#[derive(Default)]
+struct Effort {
+    place: Option<Place>,
+    /// The events that the session had run before it.
+    earlier_events: u64,
+    moves: u64,
 }
 
 impl Replay<'_> {
     /// Plays each exercise with its own moves.
     fn play_each(&mut self, answers: &Answers) -> Result<(), CommandError> {
-        let no_answer = Answer::default();
-        while self.skip_to_exercise()? {
-            let place = self.lesson.place();
-            let answer = answers.by_task.get(&place).unwrap_or(&no_answer);
-            let is_solved = self.judge(answer)?;
-
-            // The student's session went by the handout's goals, which may differ from these.
-            let keeps_moves = answer.passed.map_or(is_solved, |passed| passed == Passed::Solved);
-            if !keeps_moves {
-                self.lesson.simulation.return_to_checkpoint()?;
-                for (line, input) in statements(&answer.played) {
-                    self.run(line, input)?;
+        loop {
+            match self.skip_to_exercise() {
+                Ok(false) => return Ok(()),
+                found => {
+                    let played = found.and_then(|_| self.play_exercise(answers));
+                    self.give_up_if_over_budget(played)?;
                 }
             }
+        }
+    }
 
-            // If the student stopped here, a later goal that holds by itself was never seen.
-            let last = self.last_on_cluster(place);
-            if !is_solved && answer.passed.is_none() && !answers.go_on(place, last) {
-                self.lesson.skip_to_end_of(last);
-            } else {
-                self.lesson.play_from(place.1 + 1, self.console)?;
+    /// Plays the open exercise, and the lesson's steps after it.
+    fn play_exercise(&mut self, answers: &Answers) -> Result<(), CommandError> {
+        let no_answer = Answer::default();
+        let place = self.lesson.place();
+        let answer = answers.by_task.get(&place).unwrap_or(&no_answer);
+        let is_solved = self.judge(answer)?;
+
+        // The student's session went by the handout's goals, which may differ from these.
+        let keeps_moves = answer.passed.map_or(is_solved, |passed| passed == Passed::Solved);
+        if !keeps_moves {
+            self.lesson.simulation.return_to_checkpoint()?;
+            for (line, input) in statements(&answer.played) {
+                self.run(line, input)?;
             }
+        }
+
+        // If the student stopped here, a later goal that holds by itself was never seen.
+        let last = self.last_on_cluster(place);
+        if !is_solved && answer.passed.is_none() && !answers.go_on(place, last) {
+            self.lesson.skip_to_end_of(last);
+            return Ok(());
+        }
+        self.lesson.play_from(place.1 + 1, self.console)
+    }
+
+    /// Leaves the cluster if `played` has reached the limit of grading.
+    fn give_up_if_over_budget(
+        &mut self,
+        played: Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let last = self.last_on_cluster(self.lesson.place());
+        match played {
+            // Without a move on this cluster, the lesson itself is too long for any file.
+            Err(CommandError::Usage(UsageError::OverBudget { .. }))
+                if let Some(place) = self.effort.place
+                    && self.last_on_cluster(place) == last =>
+            {
+                if !self.missing.contains_key(&place) && !self.lesson.homework.has_solved(place) {
+                    self.missing.insert(place, vec!["an answer that can be replayed".to_owned()]);
+                }
+                self.given_up.push(place);
+                self.lesson.skip_to_end_of(last);
+                Ok(())
+            }
+            played => played,
+        }
+    }
+
+    /// Counts a move. Fails if those of the open exercise have reached the limit of grading.
+    fn count_move(&mut self) -> Result<(), CommandError> {
+        let place = Some(self.lesson.place());
+        let events = self.lesson.simulation.events_in_all();
+        if self.effort.place != place {
+            self.effort = Effort { place, earlier_events: events, moves: 0 };
+        }
+        self.effort.moves += 1;
+
+        let limit = self.lesson.course.grading_budget();
+        if events - self.effort.earlier_events > limit || self.effort.moves > MAX_MOVES {
+            return Err(UsageError::OverBudget { events: limit }.into());
         }
         Ok(())
     }
@@ -165,11 +243,12 @@ impl Replay<'_> {
 
     fn run(&mut self, line: u64, input: Input) -> Result<(), CommandError> {
         let command = escape::abbreviated(input.typed.text.as_bytes());
-        let outcome = self.lesson.run_statement(input, &mut Solution, self.console)?;
+        self.count_move()?;
+        let error = self.lesson.run_saved(input, self.console)?;
         if self.console.interrupt.is_set() {
             return Err(CommandError::stopped_unchanged(Work::Grading));
         }
-        if let Some(error @ CommandError::Usage(_)) = outcome.error
+        if let Some(error @ CommandError::Usage(_)) = error
             && self.refused.len() < MAX_REFUSED
         {
             let diagnostic = error.diagnostic();
@@ -217,6 +296,15 @@ impl Replay<'_> {
     fn doubts(&self, answers: &Answers) -> Vec<String> {
         let mut doubts = Vec::new();
         for Task { marker, place, .. } in tasks(&self.lesson.course.chapters) {
+            if self.given_up.contains(&place) {
+                let events = counted(self.lesson.course.grading_budget(), "event");
+                let moves = counted(MAX_MOVES, "move");
+                doubts.push(format!(
+                    "grading gave up on the cluster of {marker}, at the limit of {events} or \
+                     {moves}"
+                ));
+                continue;
+            }
             if self.missing.get(&place).is_none_or(Vec::is_empty) {
                 continue;
             }
@@ -297,18 +385,7 @@ fn contradiction(line: &Line, choice: usize, question: &QuizQuestion) -> Option<
     Some(format!("line {number}: graded as {graded}, but its text is that of choice {other}"))
 }
 
-/// The [`Driver`] of a solution that is being graded. It refuses the commands that need a terminal,
-/// run other lines or open a file.
-struct Solution;
-
-impl Driver for Solution {
-    fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        if parsed.command.needs_terminal() || parsed.command.runs_lines() || parsed.opens_file() {
-            return Err(not_here(parsed.spec.name, "a solution"));
-        }
-        Ok(())
-    }
-}
-
+/// The goals are checked after each move, also after one that runs no event.
+const MAX_MOVES: u64 = 10_000;
 /// A grade names only the first refused moves. A file of prose would have one in each line.
 const MAX_REFUSED: usize = 20;

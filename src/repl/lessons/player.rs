@@ -21,6 +21,7 @@
 
 mod judging;
 mod rules;
+mod saved_moves;
 
 use std::io;
 use std::rc::Rc;
@@ -34,7 +35,9 @@ use super::homework::{Homework, Outcome, tasks};
 use super::screen::{emphasise, print, print_indented, width};
 use super::{ExerciseGoal, LESSON_COUNT, LESSON_SEED, checkbox};
 use crate::command::wrap::flow;
-use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand, Work};
+use crate::command::{
+    Command, CommandError, CommandResult, FileAccess, ParsedCommand, UsageError, Work,
+};
 use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::{Flow, Printer};
@@ -82,6 +85,11 @@ pub(super) struct Course {
     pub is_demo: bool,
     /// True to keep a recording up to date, for a page.
     pub records: bool,
+    /// The events that the moves of one exercise may run.
+    pub budget: u64,
+    /// True if the lesson's own lines have a budget too. A student's moves can make them costly,
+    /// and in grading nobody is there to stop them.
+    pub is_graded: bool,
 }
 
 /// A statement that is meant for the lesson and not for its cluster.
@@ -106,45 +114,64 @@ const COMMANDS: [(&str, LessonWord); 5] = [
 ];
 
 impl Course {
-    /// Runs a chapter on a new cluster, up to its first question or exercise.
-    pub fn open(
-        self,
-        chapter: usize,
-        mut homework: Homework,
-        console: &mut Console,
-    ) -> Result<Lesson, CommandError> {
-        let chapters = Rc::clone(&self.chapters);
-        let first = chapters::first_on_cluster(&chapters, chapter);
-        let options = SimulationOptions::new(chapters[first].config(self.seed));
-        let (mut simulation, _) =
-            Simulation::open(&options, None, self.records, console.interrupt.clone())?;
-        simulation.title.clone_from(&chapters[first].title);
-        console.last_key = None;
+    /// Returns the course that a student takes.
+    pub fn new(chapters: impl Into<Rc<[Chapter]>>) -> Course {
+        Course {
+            chapters: chapters.into(),
+            seed: LESSON_SEED,
+            is_demo: false,
+            records: false,
+            budget: EXERCISE_BUDGET,
+            is_graded: false,
+        }
+    }
 
-        homework.start_over(first, (chapter, 0));
-        let baseline = Baseline::capture(&simulation);
-        let mut lesson = Lesson {
+    /// Returns the events that grading spends on the moves of an exercise with all their replays,
+    /// and also on the lesson's lines between two tasks.
+    pub fn grading_budget(&self) -> u64 {
+        10 * self.budget
+    }
+
+    /// Runs a chapter on a new cluster, up to its first question or exercise.
+    pub fn open(self, chapter: usize, console: &mut Console) -> Result<Lesson, CommandError> {
+        let mut lesson = self.prepare(chapter, console)?;
+        lesson.begin_chapter(chapter, console)?;
+        Ok(lesson)
+    }
+
+    /// Returns the lesson with a new cluster for `chapter`, before it has played anything.
+    fn prepare(self, chapter: usize, console: &mut Console) -> Result<Lesson, CommandError> {
+        let simulation = self.new_cluster(chapter, console)?;
+        Ok(Lesson {
+            baseline: Baseline::capture(&simulation),
             simulation,
             ending: None,
-            course: self,
             chapter,
-            step: chapters[chapter].steps.len(),
-            homework,
-            baseline,
+            step: self.chapters[chapter].steps.len(),
+            course: self,
+            homework: Homework::default(),
             shown_goals: Vec::new(),
             has_offered_undo: false,
             solved_at: None,
-        };
-        // A chapter may continue on the cluster of the chapters before it, from `first` on. Replay
-        // their commands quietly, to reach the state that they leave behind.
-        for earlier in first..chapter {
-            for line in lesson.lines_of_chapter(earlier) {
-                let is_quiet = true;
-                lesson.run_scripted_line(&line, is_quiet, console)?;
-            }
-        }
-        lesson.play_chapter(chapter, console)?;
-        Ok(lesson)
+        })
+    }
+
+    fn new_cluster(
+        &self,
+        chapter: usize,
+        console: &mut Console,
+    ) -> Result<Simulation, CommandError> {
+        let first = &self.chapters[self.first_on_cluster(chapter)];
+        let options = SimulationOptions::new(first.config(self.seed));
+        let (mut simulation, _) =
+            Simulation::open(&options, None, self.records, console.interrupt.clone())?;
+        simulation.title.clone_from(&first.title);
+        console.last_key = None;
+        Ok(simulation)
+    }
+
+    fn first_on_cluster(&self, chapter: usize) -> usize {
+        chapters::first_on_cluster(&self.chapters, chapter)
     }
 }
 
@@ -155,11 +182,7 @@ impl Lesson {
         records: bool,
         console: &mut Console,
     ) -> Result<Lesson, CommandError> {
-        Course { chapters: chapters.into(), seed: LESSON_SEED, is_demo: false, records }.open(
-            0,
-            Homework::default(),
-            console,
-        )
+        Course { records, ..Course::new(chapters) }.open(0, console)
     }
 
     /// Returns to the step at which the user has left. At a terminal, a lesson that was played to
@@ -190,12 +213,8 @@ impl Lesson {
     ) -> Result<StatementOutcome, CommandError> {
         let before = self.simulation.bookmark();
         let outcome = self.run_statement(input, driver, console)?;
-        // Homework could not repeat the part of a command that ran before Ctrl-C.
-        if let Some(before) = before
-            && self.simulation.undo_stopped_command(before)?
-        {
-            self.baseline.follow_shape(&self.simulation)?;
-            self.say("In a lesson, a command that was stopped is undone.", console)?;
+        if let Some(before) = before {
+            self.undo_what_cannot_be_graded(before, console)?;
         }
         if outcome.flow == Flow::Continue {
             self.check_exercise(console)?;
@@ -361,7 +380,7 @@ impl Lesson {
     }
 
     fn first_on_cluster(&self) -> usize {
-        chapters::first_on_cluster(&self.course.chapters, self.chapter)
+        self.course.first_on_cluster(self.chapter)
     }
 
     /// Counts the paragraphs, questions and exercises that the chapter has not shown yet.
@@ -409,14 +428,32 @@ impl Lesson {
             return self.play_chapter(chapter, console);
         }
 
-        match self.course.clone().open(chapter, self.homework.clone(), console) {
-            Ok(lesson) => *self = lesson,
-            Err(error) => {
-                self.ending = Some(Ending::Broken);
-                return Err(error);
+        self.homework.start_over(self.course.first_on_cluster(chapter), (chapter, 0));
+        let opened = self.renew_cluster(chapter, console);
+        opened
+            .and_then(|()| self.begin_chapter(chapter, console))
+            .inspect_err(|_| self.ending = Some(Ending::Broken))
+    }
+
+    /// Replaces the cluster with a new one for `chapter`, on which nothing has run.
+    fn renew_cluster(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
+        self.simulation = self.course.new_cluster(chapter, console)?;
+        self.solved_at = None;
+        self.skip_to_end_of(chapter);
+        Ok(())
+    }
+
+    /// Plays a chapter on a new cluster.
+    fn begin_chapter(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
+        // It may continue on the cluster of the chapters before it. Replay their commands quietly,
+        // to reach the state that they leave behind.
+        for earlier in self.first_on_cluster()..chapter {
+            for line in self.lines_of_chapter(earlier) {
+                let is_quiet = true;
+                self.run_scripted_line(&line, is_quiet, console)?;
             }
         }
-        Ok(())
+        self.play_chapter(chapter, console)
     }
 
     /// Returns the lines that complete a chapter: as the student played it, or with its solutions.
@@ -515,6 +552,8 @@ impl Lesson {
     ) -> Result<(), CommandError> {
         self.step = first;
         self.solved_at = None;
+        let own_budget = self.course.is_graded.then(|| self.course.grading_budget());
+        self.simulation.set_budget(own_budget);
         while let Some(step) = self.step().cloned() {
             // A goal that counts something counts only from the start of its exercise.
             if let Step::Exercise(_) = step {
@@ -539,11 +578,18 @@ impl Lesson {
             self.step += 1;
         }
 
+        self.hand_over();
+        Ok(self.show_task(console)?)
+    }
+
+    /// Prepares the cluster for the user's commands at the current step.
+    fn hand_over(&mut self) {
         // The user must not undo the lesson's own commands: the following steps depend on them.
         self.simulation.set_checkpoint();
+        let is_exercise = self.exercise().is_some();
         // A read can spoil an exercise, for example by evicting a value or repairing a replica.
-        self.simulation.counts_reads = self.exercise().is_some();
-        Ok(self.show_task(console)?)
+        self.simulation.counts_reads = is_exercise;
+        self.simulation.set_budget(is_exercise.then_some(self.course.budget));
     }
 
     /// Runs the lesson's own solution, and warns if that does not solve the exercise.
@@ -587,6 +633,11 @@ impl Lesson {
             let outcome = console.run(&mut self.simulation, input, &mut teacher)?;
             if outcome.flow == Flow::Interrupted {
                 return Err(self.stop());
+            }
+            if let Some(error @ CommandError::Usage(UsageError::OverBudget { .. })) = outcome.error
+                && self.course.is_graded
+            {
+                return Err(error);
             }
         }
         Ok(())
@@ -799,6 +850,8 @@ impl Driver for Teacher {
     fn note(&mut self, _: &mut Printer, _: &str) {}
 }
 
+/// A release build runs that many events in some seconds.
+const EXERCISE_BUDGET: u64 = 10_000_000;
 /// The trailing comment that marks the lesson's own lines in a saved script. Grading skips these
 /// lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";

@@ -1,13 +1,15 @@
 //! Tries every short way through each built-in exercise. A goal that tests only a proxy lets some
 //! way pass after which the lesson says what is not so.
 
+mod budget;
+
 use std::cell::RefCell;
 use std::io::{self, Write};
 use std::rc::Rc;
 
 use kvsim_sim::Cluster;
 
-use super::player::Lesson;
+use super::player::{Course, Lesson};
 use super::{ChapterStep, Exercise, built_in, lessons};
 use crate::command::FileAccess;
 use crate::repl::console::Console;
@@ -192,14 +194,19 @@ struct Student {
 }
 
 impl Student {
-    /// Opens lesson `number`, and skips ahead to a step.
-    fn at(number: usize, step: usize) -> Student {
+    fn taking(course: Course) -> Student {
         let output = Output::default();
         let printer =
             Printer::to(OutputFormat::Text, Box::new(output.clone()), Box::new(output.clone()));
         let mut console = Console::new(printer, &SessionOptions::default());
-        let lesson = Lesson::open(built_in(number).unwrap(), false, &mut console).unwrap();
-        let mut student = Student { lesson, exercise: step, console, output, typed: Vec::new() };
+        let lesson = course.open(0, &mut console).unwrap();
+        Student { exercise: lesson.step, lesson, console, output, typed: Vec::new() }
+    }
+
+    /// Opens lesson `number`, and skips ahead to a step.
+    fn at(number: usize, step: usize) -> Student {
+        let mut student = Student::taking(Course::new(built_in(number).unwrap()));
+        student.exercise = step;
         while !student.is_working() {
             student.types("next");
         }

@@ -1,7 +1,6 @@
 //! Runs chapters without a student: as the demo, or for a saved page.
 
 use super::chapters::Chapter;
-use super::homework::Homework;
 use super::player::{Course, Lesson, MISSES_GOAL};
 use super::screen::print;
 use super::{check_chapter, titles};
@@ -22,8 +21,8 @@ pub fn play_demo(
 ) -> Result<(), CommandError> {
     check_chapter(only, &chapters)?;
     let count = chapters.len();
-    let course = Course { chapters: chapters.into(), seed, is_demo: true, records: false };
-    let mut demo = course.open(only.unwrap_or(1) - 1, Homework::default(), console)?;
+    let course = Course { seed, is_demo: true, ..Course::new(chapters) };
+    let mut demo = course.open(only.unwrap_or(1) - 1, console)?;
 
     while only.is_none() && demo.has_next_chapter() {
         match next_chapter(editor.as_deref_mut()) {
@@ -51,8 +50,8 @@ pub fn export(
     seed: u64,
     console: &mut Console,
 ) -> Result<(SessionExport, Vec<String>), CommandError> {
-    let course = Course { chapters: chapters.into(), seed, is_demo: false, records: true };
-    let mut lesson = course.open(0, Homework::default(), console)?;
+    let course = Course { seed, records: true, ..Course::new(chapters) };
+    let mut lesson = course.open(0, console)?;
     let mut earlier_recordings = Vec::new();
     let mut warnings = Vec::new();
     loop {

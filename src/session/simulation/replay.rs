@@ -7,6 +7,7 @@
 
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
+use super::budget::Budget;
 use super::journal::{Action, Entry, Impact};
 use super::player::Player;
 use crate::command::Hints;
@@ -18,12 +19,21 @@ use crate::session::progress::Progress;
 pub enum ReplayError {
     /// Ctrl-C interrupted the replay.
     Interrupted,
+    /// The commands need more events than the budget has.
+    OverBudget(Budget),
     /// `goto` targets a command that cannot be stopped partway.
     CannotStop,
     /// The cluster cannot be rebuilt. `why` and `remedy` are shown to the user.
     Impossible { why: String, remedy: String },
     /// The disk failed while the files were being replaced.
     DirectoryLost(String),
+}
+
+/// What can stop a replay.
+#[derive(Clone, Copy)]
+pub struct Limits<'a> {
+    pub interrupt: &'a CtrlC,
+    pub budget: Option<Budget>,
 }
 
 /// Opens a cluster, runs `entries` on it, and updates their outcomes. If `is_recording`, the
@@ -34,7 +44,7 @@ pub fn replay(
     backing: Backing,
     is_recording: bool,
     entries: &mut [Entry],
-    interrupt: &CtrlC,
+    Limits { interrupt, budget }: Limits<'_>,
     progress: &mut dyn Progress,
 ) -> Result<Player, ReplayError> {
     let opened = Player::open(config, test_options.clone(), backing, is_recording, interrupt);
@@ -44,6 +54,8 @@ pub fn replay(
         let diagnostic = Hints::PROMPT.diagnose(&error);
         ReplayError::impossible(diagnostic.message, diagnostic.hint.unwrap_or_default())
     })?;
+    Budget::impose(budget, &mut player.cluster);
+    Budget::check(budget, &player.cluster).map_err(ReplayError::OverBudget)?;
 
     for entry in entries {
         let expected = entry.outcome.fingerprint;
@@ -58,6 +70,7 @@ pub fn replay(
         // The user saw these reports when the entry first ran.
         player.reports.clear();
         check_interrupt(interrupt)?;
+        Budget::check(budget, &player.cluster).map_err(ReplayError::OverBudget)?;
 
         if is_same_shape && entry.outcome.fingerprint != expected {
             let why =
@@ -96,6 +109,7 @@ impl ReplayError {
     pub fn trying_to(self, action: &'static str) -> CommandError {
         match self {
             ReplayError::Interrupted | ReplayError::CannotStop => interrupt::stopped(Work::Replay),
+            ReplayError::OverBudget(budget) => budget.exceeded(),
             ReplayError::Impossible { why, remedy } => {
                 CommandError::CannotReplay { action, why, remedy }
             }

@@ -23,7 +23,7 @@
 
 use std::iter;
 
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
@@ -31,7 +31,7 @@ use super::Simulation;
 use super::journal::{
     Action, Branch, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
 };
-use super::replay::{NEW_SESSION, ReplayError, check_interrupt, replay};
+use super::replay::{Limits, NEW_SESSION, ReplayError, replay};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Effect, Response, UsageError};
@@ -266,25 +266,19 @@ impl Simulation {
         self.copy_of_cluster(self.journal.checkpoint())
     }
 
-    /// Returns a copy of the cluster on which `duration` has passed. The session must have no data
-    /// directory.
-    pub fn cluster_after(&self, duration: Duration) -> Result<Cluster, CommandError> {
-        let mut cluster = self.copy_of_cluster(usize::MAX)?;
-        cluster.advance_with_progress(duration, |_| {});
-        check_interrupt(&self.interrupt).map_err(cannot_go_back)?;
-        Ok(cluster)
-    }
-
     /// Replays the first `entries` of the past in memory, in the present shape.
-    fn copy_of_cluster(&self, entries: usize) -> Result<Cluster, CommandError> {
+    pub(super) fn copy_of_cluster(&self, entries: usize) -> Result<Cluster, CommandError> {
         let mut past = self.replayable_past().map_err(cannot_go_back)?;
         let config = self.config_for(&past);
         past.truncate(entries);
         let options = self.cluster().world_view().test_options;
-        let (memory, is_recording, interrupt) = (Backing::Memory, false, &self.interrupt);
-        replay(config, options, memory, is_recording, &mut past, interrupt, &mut NoProgress)
-            .map(|player| player.cluster)
-            .map_err(cannot_go_back)
+        let (memory, is_recording) = (Backing::Memory, false);
+        let limits = Limits { interrupt: &self.interrupt, budget: self.budget };
+        let copy =
+            replay(config, options, memory, is_recording, &mut past, limits, &mut NoProgress)
+                .map_err(cannot_go_back)?;
+        self.effort.discard(&copy.cluster);
+        Ok(copy.cluster)
     }
 
     /// Identifies the configuration with which the cluster has started.
@@ -334,7 +328,7 @@ impl Simulation {
     }
 
     /// Keeps the first `count` entries of the past, and discards the others if any had an effect.
-    fn return_to_first(&mut self, count: usize) -> Result<bool, CommandError> {
+    pub(super) fn return_to_first(&mut self, count: usize) -> Result<bool, CommandError> {
         self.stop_time();
         let mut past = self.replayable_past().map_err(cannot_go_back)?;
         let has_changed = past.split_off(count).iter().any(Entry::had_effect);

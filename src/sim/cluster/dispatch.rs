@@ -86,6 +86,17 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Played);
     }
 
+    /// Stops the clients and kills all nodes. The wait for a single request ignores interrupts, but
+    /// then has no more events to run before its timeout.
+    #[cold]
+    pub(super) fn halt(&mut self) {
+        self.workload.end_arrivals(&mut self.world);
+        for node in self.world.hosts.ids_where(|id, _| !self.world.hosts.is_down(id)) {
+            let power_loss = false;
+            drop(self.crash(node, power_loss));
+        }
+    }
+
     /// Kills a node or cuts its power. Fails if it was down already, or if the power loss could not
     /// truncate its files.
     fn crash(&mut self, node: NodeId, power_loss: bool) -> Result<(), Error> {

@@ -505,6 +505,11 @@ impl<'a> Inspector<'a> {
         self.observers.trace.hash()
     }
 
+    /// Counts the messages and timers so far. A large message counts as several.
+    pub fn events_run(&self) -> u64 {
+        self.world.events.count
+    }
+
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
     pub fn last_events(
         &self,

@@ -41,8 +41,8 @@ impl InterruptState {
         self.stopped_at.get()
     }
 
-    /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is
-    /// reached.
+    /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] or the
+    /// limit of events is reached.
     pub fn poll(&self, world: &World) -> bool {
         let is_late = matches!(self.planned, Some(ReplayPoint::Time(at)) if world.now >= at);
         self.count_poll(world, self.never_waits || is_late)
@@ -64,7 +64,10 @@ impl InterruptState {
         self.polls.set(poll + 1);
 
         let is_at_replay_point = matches!(self.planned, Some(ReplayPoint::Poll(at)) if poll >= at);
-        let should_stop = is_due || is_at_replay_point || world.ctrl_c.is_pressed();
+        let should_stop = is_due
+            || is_at_replay_point
+            || world.events.is_over_limit()
+            || world.ctrl_c.is_pressed();
         if should_stop {
             self.note_stop(poll);
         }

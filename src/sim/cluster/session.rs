@@ -44,6 +44,12 @@ impl SessionControl<'_> {
         self.world.ctrl_c.flag = flag;
     }
 
+    /// Interrupts all commands, and kills the nodes, once the cluster has
+    /// [run](super::Inspector::events_run) more events than `limit`. It is then of no further use.
+    pub fn limit_events(&mut self, limit: Option<u64>) {
+        self.world.events.limit = limit.unwrap_or(u64::MAX);
+    }
+
     /// Returns true if Ctrl-C was pressed. This does not count as a poll, so it suits work that a
     /// replay skips.
     pub fn is_ctrl_c_pressed(&self) -> bool {

@@ -1,14 +1,34 @@
 //! Decides whether the open exercise is solved, and keeps the student's attempt at it.
 
-use super::{Lesson, TYPED_BY_LESSON};
+use super::{Ending, Lesson, TYPED_BY_LESSON};
 use crate::command::CommandError;
-use crate::command::numbers::duration_literal;
+use crate::command::numbers::{counted, duration_literal};
 use crate::repl::console::Console;
 use crate::repl::lessons::homework::{Attempt, Outcome};
 use crate::repl::lessons::screen::print;
 use crate::session::save::SavedScript;
+use crate::session::simulation::Bookmark;
 
 impl Lesson {
+    /// Returns to `before` if homework could not repeat the statement that has run since.
+    pub(super) fn undo_what_cannot_be_graded(
+        &mut self,
+        before: Bookmark,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        // Only the time of `watch` gets past the budget.
+        let reason = if let Some(error) = self.simulation.overdraft() {
+            self.simulation.despite_interrupt(|simulation| simulation.return_to(before))?;
+            format!("The command is undone, because {}.", error.diagnostic().message)
+        } else if self.simulation.undo_stopped_command(before)? {
+            "In a lesson, a command that was stopped is undone.".to_owned()
+        } else {
+            return Ok(());
+        };
+        self.baseline.follow_shape(&self.simulation)?;
+        Ok(self.say(&reason, console)?)
+    }
+
     /// Ends the exercise if its goals are met. Without a page, the lesson then continues.
     pub(in crate::repl::lessons) fn check_exercise(
         &mut self,
@@ -59,9 +79,12 @@ impl Lesson {
     fn lapsed_goals(&self) -> Result<Vec<String>, CommandError> {
         let Some(exercise) = self.exercise() else { return Ok(Vec::new()) };
         let Some(settle) = exercise.settle else { return Ok(Vec::new()) };
-        let later = self.simulation.cluster_after(settle)?;
-        let lapsed = exercise.goals.iter().filter_map(|goal| goal.lapse(&later, &self.baseline));
         let time = duration_literal(settle);
+        let Some(later) = self.simulation.cluster_after(settle, self.course.budget)? else {
+            let budget = counted(self.course.budget, "event");
+            return Ok(vec![format!("the goals must last for {time}, which takes over {budget}")]);
+        };
+        let lapsed = exercise.goals.iter().filter_map(|goal| goal.lapse(&later, &self.baseline));
         Ok(lapsed.map(|goal| format!("\"{goal}\" holds now, but not {time} later")).collect())
     }
 
@@ -86,7 +109,8 @@ impl Lesson {
     }
 
     pub(super) fn unsuccessful_moves(&self) -> Option<Vec<String>> {
-        self.open_exercise()?;
+        // A broken lesson may have stopped in the middle of a replay.
+        self.open_exercise().filter(|_| self.ending != Some(Ending::Broken))?;
         self.own_moves()
     }
 
