@@ -192,6 +192,9 @@ pub struct Controls {
     pub offers_undo: bool,
     /// True if another lesson follows the open one.
     pub has_next_lesson: bool,
+    /// The lesson of `kvsim ui FILE`, even while another is open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file_lesson: Option<FileLesson>,
     /// The numbers of the built-in lessons that are solved.
     pub solved: Vec<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -228,6 +231,47 @@ pub struct Controls {
     /// The last error that the clients saw.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_error: Option<String>,
+}
+
+/// The lesson that a session has started with.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+pub struct FileLesson {
+    pub title: String,
+    pub is_open: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handout: Option<Handout>,
+}
+
+/// A student's work on a handout.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+pub struct Handout {
+    /// The path of the answer file, if the session keeps one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// The reason why that file lacks the latest answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// The content of the file. With it, Save works even after kvsim has ended.
+    pub answers: String,
+    /// The name of the file that Save downloads.
+    pub download: String,
+    pub tasks: Vec<TaskStatus>,
+    /// The number of the first task in the recording, counted from 1.
+    pub first_task: usize,
+}
+
+/// A question or an exercise, and what the answer file has for it.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+pub struct TaskStatus {
+    pub text: String,
+    /// Such as `answered b` or `not solved`.
+    pub status: String,
+    pub is_done: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub choice: Option<usize>,
 }
 
 /// The place at which an input of the page has run.

@@ -26,6 +26,7 @@
 mod benchmark;
 mod complete;
 mod console;
+mod course;
 mod driver;
 mod editor;
 pub mod lessons;
@@ -47,13 +48,14 @@ mod watch;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use kvsim_sim::history::Verdict;
 
 use self::complete::KnownNames;
 use self::console::Console;
 use self::driver::Driver;
-use self::lessons::{Ending, Lesson, Shelf, SolvedLessons};
+use self::lessons::{Chapter, Lesson, Shelf, SolvedLessons};
 pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
@@ -71,7 +73,7 @@ use crate::command::{Command, CommandError, Response};
 use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_line, parse_typed};
 use crate::session::progress::NoProgress;
-use crate::session::save::{self, SaveTarget, SavedScript};
+use crate::session::save::{self, SaveTarget};
 pub use crate::session::simulation::SimulationOptions;
 
 /// The state that lasts from one line to the next.
@@ -82,6 +84,12 @@ pub(crate) struct Repl {
     lesson: Option<Lesson>,
     shelf: Shelf,
     solved_lessons: SolvedLessons,
+    /// The chapters of `kvsim ui FILE`, if that file is a lesson.
+    file_lesson: Option<Rc<[Chapter]>>,
+    /// True at a terminal and on the page, where a handout has an answer file.
+    is_attended: bool,
+    /// The file of `--save`, until the handout on the command line has taken it.
+    answer_path: Option<PathBuf>,
     /// The file of `--save`.
     save_at_end: Option<SaveTarget>,
     /// True if scripts and lessons may use any file.
@@ -221,7 +229,7 @@ impl Repl {
             }
             (NestedCommand::Lesson { .. } | NestedCommand::Demo { .. }, None) => return Ok(None),
             (NestedCommand::Lesson { name: Some(name) }, Some(_)) => {
-                self.open_lesson(lessons::find_lesson(name, self.trusts_scripts)?)?;
+                self.open_lesson(lessons::find_lesson(name, self.trusts_scripts)?.into())?;
             }
             (NestedCommand::Lesson { name: None }, Some(_)) => {
                 let list = lessons::list_lessons(&self.solved_lessons.numbers(), "lesson");
@@ -295,6 +303,9 @@ impl Repl {
             lesson: None,
             shelf: Shelf::default(),
             solved_lessons: SolvedLessons::default(),
+            file_lesson: None,
+            is_attended: options.is_interactive(),
+            answer_path: None,
             save_at_end,
             trusts_scripts,
             sourcing: Vec::new(),
@@ -374,6 +385,8 @@ impl Repl {
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
         self.console.stop_clients(&mut *self.session, &mut Batch::default());
 
+        self.close_answer_files();
+
         // Defer errors, so that an early return cannot skip closing the cluster.
         let saved = match status {
             Ok(_) | Err(ReplError::Output(_)) => self.save(),
@@ -425,31 +438,19 @@ impl Repl {
             return Ok(());
         }
 
+        let of_file = self.lesson_of_file().filter(|lesson| lesson.has_tasks());
+        let homework = of_file.map(|lesson| lesson.write_homework());
         // If the user has run commands on their own cluster, save that and not the open lesson.
         if self.has_used_own_cluster() {
             self.lesson = None;
         }
 
-        let saved = match self.homework() {
+        let saved = match homework.or_else(|| self.homework()) {
             Some(homework) if target.is_script() => target.write_homework(homework)?,
             _ => self.current().save(&target, &mut NoProgress)?,
         };
         self.console.output.answer_as_note(&saved);
         Ok(())
-    }
-
-    fn has_used_own_cluster(&mut self) -> bool {
-        self.session.simulation().is_some_and(|simulation| simulation.has_run_commands())
-    }
-
-    /// Returns the student's work on the open lesson. It can still be saved after the lesson has
-    /// ended, unless there is a session on the user's own cluster to save.
-    fn homework(&mut self) -> Option<SavedScript> {
-        if self.lesson.is_none() && self.has_used_own_cluster() {
-            return None;
-        }
-        let lesson = self.lesson.as_ref().or(self.shelf.last())?;
-        if lesson.has_tasks() { Some(lesson.write_homework()) } else { None }
     }
 
     /// Returns the session that takes the next command.
@@ -468,51 +469,6 @@ impl Repl {
             lesson_commands: if self.lesson.is_some() { Lesson::commands() } else { Vec::new() },
             awaits_answer: self.lesson.as_ref().is_some_and(Lesson::is_at_question),
         }
-    }
-
-    /// Plays a lesson up to its first question or exercise, or returns to where the user left it.
-    fn open_lesson(&mut self, chapters: Vec<lessons::Chapter>) -> Result<(), CommandError> {
-        // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
-        if let Some(lesson) = self.lesson.take() {
-            self.shelf.put(lesson);
-        }
-        if let Some(lesson) = self.shelf.take(&chapters) {
-            return self.lesson.insert(lesson).resume(&mut self.console);
-        }
-
-        let is_recording = self
-            .session
-            .simulation()
-            .is_some_and(|simulation| simulation.cluster().inspect().is_recording());
-        self.lesson = Some(Lesson::open(chapters, is_recording, &mut self.console)?);
-        Ok(())
-    }
-
-    /// Ticks the open lesson if it is solved, and closes it if it has ended.
-    fn follow_lesson(&mut self) -> Result<(), CommandError> {
-        if let Some(number) = self.lesson.as_ref().and_then(Lesson::solved_number) {
-            self.solved_lessons.insert(number);
-        }
-        let Some(lesson) = self.lesson.take_if(|lesson| lesson.ending.is_some()) else {
-            return Ok(());
-        };
-        let (ending, ends_course) = (lesson.ending, lesson.ends_course());
-        self.shelf.put(lesson);
-        if let Some(Ending::Next(number)) = ending {
-            let opened = self.open_lesson(lessons::built_in(number)?);
-            // Ctrl-C may have ended the next lesson too.
-            self.follow_lesson()?;
-            return opened;
-        }
-
-        // After `kvsim lesson`, no banner has introduced the session's cluster.
-        if !self.session.keeps_data() {
-            self.console.output.notice("This cluster is in memory, so it saves no data.");
-        }
-        if ends_course {
-            lessons::print_ending(&self.solved_lessons.numbers(), &mut self.console)?;
-        }
-        Ok(())
     }
 
     /// Reports lost input to the session, spoiling any affected transaction.

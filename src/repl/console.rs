@@ -79,6 +79,15 @@ impl Console {
         std::mem::replace(&mut self.output, output)
     }
 
+    /// Does some `work` without printing more than its progress.
+    pub fn muted<T>(&mut self, work: impl FnOnce(&mut Console) -> T) -> T {
+        let muted = self.output.muted();
+        let output = std::mem::replace(&mut self.output, muted);
+        let result = work(self);
+        self.output = output;
+        result
+    }
+
     /// Runs a statement under the rules of `driver`, and prints its result. Fails only if that
     /// cannot be written.
     pub fn run(

@@ -5,9 +5,11 @@
 //! actual response is shown. The same seed gives the same output on every machine. The demo's
 //! narration must hold for every seed, so it leaves the numbers to the responses.
 //!
-//! Tests: `lessons/tests.rs` tries to solve each exercise in every way. In `tests/integration/cli`,
-//! see `demo.rs`, `lessons.rs` and `homework.rs`.
+//! Tests: `lessons/tests.rs` tries to solve each exercise in every way, and `lessons/tests/` has
+//! handouts and the budget. In `tests/integration/cli`, see `demo.rs`, `lessons.rs` and
+//! `homework.rs`.
 
+mod answer_file;
 mod answers;
 mod chapters;
 mod exercise;
@@ -15,6 +17,7 @@ mod goal;
 mod grading;
 mod homework;
 mod player;
+mod resume;
 mod screen;
 mod shelf;
 mod solved;
@@ -35,6 +38,7 @@ pub(crate) use self::goal::ExerciseGoal;
 pub use self::goal::GoalStatus;
 pub(super) use self::grading::grade;
 pub(super) use self::player::{Ending, Lesson};
+pub(super) use self::resume::open_handout;
 pub(super) use self::shelf::Shelf;
 pub(crate) use self::solved::SolvedLessons;
 pub(crate) use self::staging::Staging;
@@ -75,8 +79,12 @@ pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
     let remedy = "`kvsim guide demo` and `kvsim guide lessons` describe the format";
     let access = FileAccess::for_script(Some(path), is_trusted);
-    read(&text, &name, &access)
-        .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
+    let mut chapters = read(&text, &name, &access)
+        .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))?;
+    for chapter in &mut chapters {
+        chapter.path = Some(path.to_owned());
+    }
+    Ok(chapters)
 }
 
 /// Lists the built-in lessons by group, and marks those whose numbers are in `solved`. The last

@@ -122,6 +122,12 @@ impl Printer {
         Printer { shows_progress: false, ..printer }
     }
 
+    /// Returns a printer that shows only the progress that this one would.
+    pub(super) fn muted(&self) -> Printer {
+        let interrupt = self.interrupt.clone();
+        Printer { shows_progress: self.shows_progress, interrupt, ..Printer::silent() }
+    }
+
     /// Returns the style for responses, with the terminal's current width.
     pub(super) fn style(&self) -> TextStyle {
         with_current_width(self.answer_style)

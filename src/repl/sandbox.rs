@@ -15,7 +15,7 @@ use super::{
 };
 use crate::command::render::Gradebook;
 use crate::command::{CommandError, Response, escape};
-use crate::session::save::{Drawing, SaveTarget, SessionExport, not_written};
+use crate::session::save::{Drawing, SaveTarget, SessionExport, is_script, not_written};
 
 /// Runs `kvsim demo`: shows or saves the chapters of the built-in tour, or those of the script
 /// file in `options`.
@@ -68,7 +68,11 @@ pub(crate) fn lesson(
         return print("lesson", &lessons::list_lessons(&solved, "kvsim lesson"), options);
     };
     let chapters = lessons::find_lesson(name, options.trusts_scripts)?;
-    if let Some(path) = &options.save {
+    let takes_answers =
+        |path| chapters[0].is_handout && options.is_interactive() && is_script(path);
+    if let Some(path) = &options.save
+        && !takes_answers(path)
+    {
         return save_chapters(chapters, path, options);
     }
 
@@ -79,7 +83,8 @@ pub(crate) fn lesson(
     let has_page = false;
     let mut repl = open::simulated(&in_memory, Printer::silent(), has_page)?;
     repl.console.set_output(options.printer());
-    repl.open_lesson(chapters)?;
+    repl.answer_path.clone_from(&options.save);
+    repl.open_lesson(chapters.into())?;
     repl.run(options)
 }
 

@@ -10,7 +10,7 @@
 mod panel;
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::rc::Rc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -22,18 +22,18 @@ use tempfile::TempPath;
 
 use self::panel::Panel;
 use super::complete::{self, KnownNames};
-use super::lessons::{self, read_chapters};
+use super::lessons::{self, Chapter, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
     SimulationOptions,
 };
-use crate::command::{escape, files, settings};
+use crate::command::{CommandError, escape, files, settings};
 use crate::page::layers::{self, RingSettings};
-use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
+use crate::page::{self, Controls, FileLesson, ListedLesson, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, UiServer};
-use crate::session::Session;
 use crate::session::simulation::Simulation;
+use crate::session::{Session, save};
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
 /// Ctrl-C.
@@ -56,8 +56,15 @@ pub(crate) fn run_ui(
         }
         options.input = LineSource::Text(OPENING.to_owned());
     }
+    let chapters = lesson_in(&options)?;
+    let is_handout = chapters.as_ref().is_some_and(|chapters| chapters[0].is_handout);
+    let answer_path = options.save.take_if(|path| is_handout && save::is_script(path));
+
     let has_page = true;
     let mut repl = super::open::simulated(&options, options.printer(), has_page)?;
+    repl.is_attended = true;
+    repl.answer_path = answer_path;
+    repl.file_lesson = chapters.map(Rc::from);
     let served = serve(&mut repl, &options.input, port, opens_browser);
     repl.console.set_output(options.printer());
     repl.end(served.map(|()| SessionStatus::Done))
@@ -75,8 +82,11 @@ fn serve(
         Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
     let mut terminal = repl.console.set_output(script_output);
     let page = LivePage::start(repl, port).map_err(|error| ReplError::Port(port, error))?;
-    if let LineSource::File(path) = input {
-        run_file(repl, path)?;
+    if repl.file_lesson.is_some() {
+        repl.open_file_lesson()?;
+    } else if let LineSource::File(path) = input {
+        let script = Script::open(path, repl.trusts_scripts)?;
+        script::run(repl, script, &mut Batch::default())?;
     }
 
     // From here on the page shows the responses, which it takes from the recording.
@@ -158,6 +168,7 @@ impl LivePage {
 
     /// Gives the server the current state of the session.
     fn publish(&self, repl: &mut Repl, panel: &Panel) -> io::Result<()> {
+        repl.keep_answers()?;
         repl.console.output.sync_disk()?;
         *self.names.lock().unwrap_or_else(PoisonError::into_inner) = repl.names();
         self.server.publish(live_state(repl, panel));
@@ -215,23 +226,30 @@ impl LivePage {
     }
 }
 
-/// Runs the file that the session starts with.
-fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
-    // A script with questions, exercises or several chapters becomes a lesson. Only a regular file
-    // is checked for that, because a pipe can be read only once.
-    if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
-        repl.open_lesson(read_chapters(path, repl.trusts_scripts)?)?;
-    } else {
-        let script = Script::open(path, repl.trusts_scripts)?;
-        script::run(repl, script, &mut Batch::default())?;
+/// Returns the chapters of the file that the session starts with, if it is a lesson.
+fn lesson_in(options: &SessionOptions) -> Result<Option<Vec<Chapter>>, CommandError> {
+    match &options.input {
+        // Only a regular file is checked, because a pipe can be read only once.
+        LineSource::File(path)
+            if path.is_file() && files::read_text(path).is_ok_and(|it| lessons::is_lesson(&it)) =>
+        {
+            read_chapters(path, options.trusts_scripts).map(Some)
+        }
+        _ => Ok(None),
     }
-    Ok(())
 }
 
 /// Returns all that the page draws: the recording and the state of the controls.
 fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     let solved = repl.solved_lessons.numbers().into_iter().collect();
     let mut controls = Controls { solved, ..panel.controls() };
+    if let Some(chapters) = repl.file_lesson.clone() {
+        controls.file_lesson = Some(FileLesson {
+            title: chapters[0].title.clone(),
+            is_open: repl.lesson.as_ref().is_some_and(|lesson| lesson.plays(&chapters)),
+            handout: repl.lesson_of_file().and_then(|lesson| lesson.handout()),
+        });
+    }
     if let Some(lesson) = &repl.lesson {
         controls.lesson = Some(lesson.waits_for());
         controls.allowed = lesson.allowed();

@@ -130,6 +130,10 @@ impl SaveTarget {
         matches!(self.format, FileFormat::Edn | FileFormat::JsonLines)
     }
 
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     pub fn is_script(&self) -> bool {
         self.format == FileFormat::Script
     }
@@ -255,7 +259,7 @@ impl SaveTarget {
         notes: Vec<String>,
     ) -> Result<Response, CommandError> {
         let remedy = "check the name, the permissions and the free space";
-        self.write_atomically(text.as_bytes())
+        write_atomically(&self.path, text.as_bytes(), self.may_replace)
             .map_err(|error| not_written(&self.path, &error.to_string(), remedy))?;
         sync_name(&resolved(&self.path))?;
         Ok(Response::Saved {
@@ -265,29 +269,30 @@ impl SaveTarget {
             notes,
         })
     }
+}
 
-    fn write_atomically(&self, bytes: &[u8]) -> io::Result<()> {
-        // The rename would replace a symbolic link itself, and not the file that it points to.
-        let path = resolved(&self.path);
-        let mut file = temporary_beside(&path)?;
-        // Keep the permissions of a file that is replaced.
-        match path.metadata() {
-            Ok(old) if old.is_file() => file.as_file().set_permissions(old.permissions())?,
-            Ok(_) => return Err(io::Error::other("it is not a regular file")),
-            Err(_) => {}
-        }
-
-        file.as_file_mut().write_all(bytes)?;
-        // Sync before the rename, or a power loss could leave an incomplete file in place of the
-        // old one.
-        file.as_file().sync_all()?;
-        if self.may_replace {
-            file.persist(&path)?;
-            return Ok(());
-        }
-        // The user has not agreed to overwrite a file that has appeared since the check.
-        persist_new(file, &path)
+/// Writes a file so that a crash leaves either the old or the new one.
+pub fn write_atomically(path: &Path, bytes: &[u8], may_replace: bool) -> io::Result<()> {
+    // The rename would replace a symbolic link itself, and not the file that it points to.
+    let path = resolved(path);
+    let mut file = temporary_beside(&path)?;
+    // Keep the permissions of a file that is replaced.
+    match path.metadata() {
+        Ok(old) if old.is_file() => file.as_file().set_permissions(old.permissions())?,
+        Ok(_) => return Err(io::Error::other("it is not a regular file")),
+        Err(_) => {}
     }
+
+    file.as_file_mut().write_all(bytes)?;
+    // Sync before the rename, or a power loss could leave an incomplete file in place of the
+    // old one.
+    file.as_file().sync_all()?;
+    if may_replace {
+        file.persist(&path)?;
+        return Ok(());
+    }
+    // The user has not agreed to overwrite a file that has appeared since the check.
+    persist_new(file, &path)
 }
 
 impl FileFormat {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::chapters::Chapter;
+use super::chapters::{Chapter, marks_handout};
 use super::homework::{Marker, Place, SKIPPED, SOLVED, Task, tasks};
 use super::player::TYPED_BY_LESSON;
 use crate::command::escape;
@@ -19,6 +19,10 @@ pub(super) struct Answers {
     /// The lines of a script without markers.
     pub unmarked: Vec<Line>,
     pub has_markers: bool,
+    /// True if some marker has the text of a task.
+    pub names_a_task: bool,
+    /// The comments before the first marker.
+    pub comments: Vec<String>,
     pub by_task: BTreeMap<Place, Answer>,
     /// The answers that fit their task badly, or fit none.
     pub warnings: Vec<String>,
@@ -33,6 +37,7 @@ pub(super) struct Answer {
     pub passed: Option<Passed>,
     /// The solution that the lesson played after a skip.
     pub played: Vec<Line>,
+    pub comments: Vec<String>,
 }
 
 /// The way in which the student's session has got past an exercise.
@@ -42,7 +47,7 @@ pub(super) enum Passed {
     Skipped,
 }
 
-/// A line that has a statement.
+/// A line of the file.
 pub(super) struct Line {
     pub number: u64,
     pub bytes: Vec<u8>,
@@ -69,6 +74,9 @@ impl Answers {
             if number == 1 && bytes.starts_with(b"<") {
                 return Err("it is a saved page or picture; hand in the .kvsim file".to_owned());
             }
+            if number == 1 && str::from_utf8(&bytes).is_ok_and(marks_handout) {
+                return Err("it is the handout itself; hand in the .answers.kvsim file".to_owned());
+            }
             size += bytes.len() as u64 + 1;
             if size > MAX_TEXT_MIB << 20 {
                 return Err(format!("the file is larger than {MAX_TEXT_MIB} MiB"));
@@ -86,6 +94,8 @@ impl Answers {
                 section.answer.add(Line { number, bytes });
             } else if is_students(&bytes) {
                 answers.unmarked.push(Line { number, bytes });
+            } else {
+                answers.comments.extend(Line { number, bytes }.comment());
             }
         }
 
@@ -108,6 +118,7 @@ impl Answers {
     /// Gives each section's answer to its task.
     fn assign(&mut self, sections: Vec<Section>, tasks: &[Task]) {
         let by_text = match_texts(&sections, tasks);
+        self.names_a_task = !by_text.is_empty();
         let taken: BTreeSet<Place> = by_text.values().copied().collect();
         for Section { line, marker, text, answer } in sections {
             if let Some(place) = by_text.get(&marker) {
@@ -141,17 +152,28 @@ impl Answer {
 
     fn add(&mut self, line: Line) {
         let is = |note: &str| line.bytes.trim_ascii().eq_ignore_ascii_case(note.as_bytes());
-        if self.passed == Some(Passed::Skipped) {
-            if has_statement(&line.bytes) {
-                self.played.push(line);
-            }
-        } else if is(SKIPPED) {
+        let is_skipped = self.passed == Some(Passed::Skipped);
+        if is(SKIPPED) {
             self.passed = Some(Passed::Skipped);
         } else if is(SOLVED) {
-            self.passed = Some(Passed::Solved);
+            self.passed.get_or_insert(Passed::Solved);
+        } else if is_skipped && has_statement(&line.bytes) {
+            self.played.push(line);
         } else if is_students(&line.bytes) {
             self.lines.push(line);
+        } else {
+            self.comments.extend(line.comment());
         }
+    }
+}
+
+impl Line {
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.bytes).into_owned()
+    }
+
+    fn comment(&self) -> Option<String> {
+        self.bytes.trim_ascii_start().starts_with(b"#").then(|| self.text())
     }
 }
 

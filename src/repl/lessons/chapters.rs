@@ -16,6 +16,7 @@
 //! The guide describes the marks: [`demo`](crate::guide::demo), and
 //! [`lessons`](crate::guide::lessons) for questions and exercises.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use kvsim_core::types::Duration;
@@ -39,6 +40,10 @@ pub struct Chapter {
     pub number: Option<usize>,
     /// The whole script that the chapter is part of.
     pub(super) script: Arc<str>,
+    /// The file of that script, unless it is built in.
+    pub(super) path: Option<PathBuf>,
+    /// True if the script has the line `# handout`, and some task.
+    pub(crate) is_handout: bool,
     /// The chapter's lines of that script, without those that give an answer away.
     public_lines: String,
     /// The flags of `# with:`.
@@ -69,6 +74,11 @@ pub enum ChapterStep {
 }
 
 impl ChapterStep {
+    /// Returns true for a question or an exercise.
+    pub(super) fn is_task(&self) -> bool {
+        matches!(self, ChapterStep::Question(_) | ChapterStep::Exercise(_))
+    }
+
     /// Returns the text of a question or an exercise, and nothing for other steps.
     pub(super) fn task_text(&self) -> &str {
         match self {
@@ -152,6 +162,13 @@ pub(super) fn parse_choice(text: &str, question: Option<&QuizQuestion>) -> Optio
 }
 
 impl Chapter {
+    /// Returns the file that takes the answers to a handout, unless the user names another.
+    pub(crate) fn answer_file(&self) -> Option<PathBuf> {
+        let mut name = self.path.as_ref().filter(|_| self.is_handout)?.file_stem()?.to_owned();
+        name.push(".answers.kvsim");
+        Some(name.into())
+    }
+
     /// Counts the exercises.
     pub fn exercises(&self) -> usize {
         self.steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
@@ -223,7 +240,11 @@ pub(super) fn last_on_cluster(chapters: &[Chapter], index: usize) -> usize {
 /// Returns the script of a lesson without its answers, for students.
 pub(crate) fn handout(chapters: &[Chapter]) -> String {
     let lines: String = chapters.iter().map(|chapter| chapter.public_lines.as_str()).collect();
-    format!("# handout\n{}\n", lines.trim())
+    format!("# {HANDOUT}\n{}\n", lines.trim())
+}
+
+pub(super) fn marks_handout(line: &str) -> bool {
+    line.trim().strip_prefix('#').is_some_and(|word| word.trim().eq_ignore_ascii_case(HANDOUT))
 }
 
 /// Returns true if a script has a question, an exercise or several chapters.
@@ -264,8 +285,11 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
     {
         return Err("it contains no commands".to_owned());
     }
+    let has_tasks = chapters.iter().flat_map(|chapter| &chapter.steps).any(ChapterStep::is_task);
+    let is_handout = has_tasks && script.lines().any(marks_handout);
     let script: Arc<str> = script.into();
     for chapter in &mut chapters {
+        chapter.is_handout = is_handout;
         chapter.script = Arc::clone(&script);
     }
     Ok(chapters)
@@ -491,6 +515,7 @@ fn append(text: &mut String, line: &str) {
     *text = format!("{text} {line}").trim().to_owned();
 }
 
+const HANDOUT: &str = "handout";
 #[rustfmt::skip]
 const MARKS: [&str; 20] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",

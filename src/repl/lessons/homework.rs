@@ -35,6 +35,9 @@ pub(super) struct Homework {
     choices: BTreeMap<Place, usize>,
     /// By the first chapter of each cluster.
     runs: BTreeMap<usize, Runs>,
+    /// What the student has written into the file, such as a name: below the marker of a task, or
+    /// at the top.
+    comments: BTreeMap<Option<Place>, String>,
 }
 
 /// The attempts at the exercises that share a cluster. Each builds on those before it, so the file
@@ -52,6 +55,9 @@ type Run = BTreeMap<Place, Attempt>;
 pub(super) struct Attempt {
     pub moves: Vec<String>,
     pub outcome: Outcome,
+    /// False if the attempt is from a file, and its replay has not ended as the file says. It stays
+    /// in the file, but nothing builds on it.
+    pub is_confirmed: bool,
 }
 
 #[derive(Clone, PartialEq)]
@@ -83,6 +89,47 @@ impl Homework {
         self.choices.insert(place, choice);
     }
 
+    pub fn choice(&self, place: Place) -> Option<usize> {
+        self.choices.get(&place).copied()
+    }
+
+    pub fn keep_comments(&mut self, place: Option<Place>, lines: &[String]) {
+        self.comments.insert(place, lines.iter().map(|line| format!("{line}\n")).collect());
+    }
+
+    /// Returns to the runs of `earlier`, and keeps the choices.
+    pub fn restore_tries(&mut self, earlier: &Homework) {
+        self.runs.clone_from(&earlier.runs);
+    }
+
+    /// Takes the best run of `other` on the cluster of chapter `first`, as an earlier run.
+    pub fn adopt(&mut self, first: usize, other: &Homework) {
+        if let (Some(own), Some(other)) = (self.runs.get_mut(&first), other.runs.get(&first)) {
+            own.earlier.clone_from(other.best());
+        }
+    }
+
+    /// Returns the last exercise that the file solves on the cluster of `place`.
+    pub fn last_solved(&self, place: Place) -> Option<Place> {
+        let mut attempts = self.runs_at(place)?.best().iter();
+        attempts.rfind(|(_, attempt)| attempt.has_solved()).map(|(place, _)| *place)
+    }
+
+    /// Like [`Homework::start_over`], but goes on from the run that has done best before `place`.
+    pub fn take_up(&mut self, first: usize, place: Place) {
+        let Runs { current, earlier } = self.runs.entry(first).or_default();
+        let progress = |run: &Run| {
+            let before = run.range(..place).map(|(_, attempt)| attempt);
+            let passed = before.clone().filter_map(Attempt::passing_lines).count();
+            (passed, before.filter(|attempt| attempt.has_solved()).count())
+        };
+        let mut base =
+            if progress(earlier) > progress(current) { earlier } else { current }.clone();
+        base.split_off(&place);
+        self.start_over(first, place);
+        self.runs.entry(first).or_default().current = base;
+    }
+
     /// Begins a new run at `place`, on the cluster that the chapter `first` opens.
     pub fn start_over(&mut self, first: usize, place: Place) {
         let runs = self.runs.entry(first).or_default();
@@ -104,12 +151,27 @@ impl Homework {
 
     /// Returns the lines with which the current run has got past an exercise.
     pub fn passing_lines(&self, place: Place) -> Option<&[String]> {
-        let attempt = self.runs_at(place)?.current.get(&place)?;
-        match &attempt.outcome {
-            Outcome::Open => None,
-            Outcome::Solved => Some(&attempt.moves),
-            Outcome::Skipped { played } => Some(played),
+        self.current_attempt(place)?.passing_lines()
+    }
+
+    /// Returns the way in which the current run has left an exercise.
+    pub fn outcome(&self, place: Place) -> Option<&Outcome> {
+        self.current_attempt(place).map(|attempt| &attempt.outcome)
+    }
+
+    /// Returns the moves of an exercise at which the current run has stopped.
+    pub fn open_moves(&self, place: Place) -> &[String] {
+        match self.current_attempt(place) {
+            Some(Attempt { moves, outcome: Outcome::Open, is_confirmed: true }) => moves,
+            _ => &[],
         }
+    }
+
+    /// Returns the moves with which any run has solved an exercise.
+    pub fn earlier_solution(&self, place: Place) -> Option<&[String]> {
+        let Runs { current, earlier } = self.runs_at(place)?;
+        let mut attempts = [current, earlier].into_iter().filter_map(|run| run.get(&place));
+        attempts.find(|attempt| attempt.has_solved())?.passing_lines()
     }
 
     /// Returns true if the file solves an exercise.
@@ -117,9 +179,8 @@ impl Homework {
         self.saved_attempt(place).is_some_and(Attempt::has_solved)
     }
 
-    fn has_solved_in_any_run(&self, place: Place) -> bool {
-        let Some(Runs { current, earlier }) = self.runs_at(place) else { return false };
-        [current, earlier].iter().any(|run| run.get(&place).is_some_and(Attempt::has_solved))
+    fn current_attempt(&self, place: Place) -> Option<&Attempt> {
+        self.runs_at(place)?.current.get(&place)
     }
 
     fn saved_attempt(&self, place: Place) -> Option<&Attempt> {
@@ -132,12 +193,14 @@ impl Homework {
 
     /// Writes the file. A task without an answer has its marker too.
     pub fn write(&self, chapters: &[Chapter]) -> SavedScript {
-        let mut sections = Vec::new();
+        let comments = |place| self.comments.get(&place).filter(|text| !text.is_empty());
+        let mut sections: Vec<String> = comments(None).into_iter().cloned().collect();
         let mut caveats = Vec::new();
         for Task { marker, place, step } in tasks(chapters) {
             let mut section = format!("# answer to {marker}: {}\n", step.task_text());
+            section.extend(comments(Some(place)).cloned());
             if let ChapterStep::Question(question) = step
-                && let Some(&choice) = self.choices.get(&place)
+                && let Some(choice) = self.choice(place)
             {
                 section += &format!("{}  # {}\n", letter(choice), question.choices[choice]);
             }
@@ -145,7 +208,7 @@ impl Homework {
                 section += &format!("{line}\n");
             }
             sections.push(section);
-            if !self.has_solved(place) && self.has_solved_in_any_run(place) {
+            if !self.has_solved(place) && self.earlier_solution(place).is_some() {
                 caveats.push(format!(
                     "the file has your best try from start to end, which did not solve {marker}"
                 ));
@@ -163,8 +226,20 @@ impl Homework {
 }
 
 impl Attempt {
+    pub fn new(moves: Vec<String>, outcome: Outcome) -> Attempt {
+        Attempt { moves, outcome, is_confirmed: true }
+    }
+
     fn has_solved(&self) -> bool {
-        self.outcome == Outcome::Solved
+        self.is_confirmed && self.outcome == Outcome::Solved
+    }
+
+    fn passing_lines(&self) -> Option<&[String]> {
+        match &self.outcome {
+            Outcome::Solved if self.is_confirmed => Some(&self.moves),
+            Outcome::Skipped { played } if self.is_confirmed => Some(played),
+            _ => None,
+        }
     }
 
     /// Returns its lines in the file.

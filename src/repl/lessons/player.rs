@@ -19,7 +19,9 @@
 //! The demo is a lesson that never waits within a chapter. Besides printing, a lesson *narrates*:
 //! it adds its text to the cluster's recording, which the browser page shows.
 
+mod handout;
 mod judging;
+mod retake;
 mod rules;
 mod saved_moves;
 
@@ -28,6 +30,8 @@ use std::rc::Rc;
 
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 
+use self::retake::Detour;
+use super::answer_file::AnswerFile;
 use super::chapters::{self, Chapter, ChapterStep as Step};
 use super::exercise::{AllowedCommand, Exercise};
 use super::goal::{Baseline, GoalStatus};
@@ -57,6 +61,9 @@ pub struct Lesson {
     /// chapter.
     pub(super) step: usize,
     pub(super) homework: Homework,
+    /// The file that keeps the homework of a handout, at a terminal and on the page.
+    answer_file: Option<AnswerFile>,
+    detour: Option<Detour>,
     /// The state of the cluster when the current exercise began.
     baseline: Baseline,
     /// The *checklist*, the exercise's goals and whether each is met, as it was last printed.
@@ -100,6 +107,8 @@ enum LessonWord {
     Hint,
     Solution,
     Again,
+    /// `again N`. There may be no task with that number.
+    Retake(usize),
     Next,
     Leave,
 }
@@ -150,6 +159,8 @@ impl Course {
             step: self.chapters[chapter].steps.len(),
             course: self,
             homework: Homework::default(),
+            answer_file: None,
+            detour: None,
             shown_goals: Vec::new(),
             has_offered_undo: false,
             solved_at: None,
@@ -191,7 +202,7 @@ impl Lesson {
         if self.ending.take() == Some(Ending::Broken) {
             return self.go_to_chapter(self.chapter, console);
         }
-        if self.is_at_end() && !console.has_page {
+        if self.is_at_end() && !console.has_page && !self.is_handout() {
             return self.go_to_chapter(0, console);
         }
 
@@ -243,7 +254,7 @@ impl Lesson {
         console.output.flush()?;
 
         if asks_for_help {
-            self.say(LESSON_COMMANDS, console)?;
+            self.say(if self.is_handout() { HANDOUT_COMMANDS } else { LESSON_COMMANDS }, console)?;
         }
         Ok(outcome)
     }
@@ -263,9 +274,10 @@ impl Lesson {
             (Some(Step::Question(question)), LessonWord::Next | LessonWord::Solution) => {
                 self.reveal(question, None, console)?;
             }
-            (Some(Step::Question(_)), LessonWord::Hint) => {
-                let text = "Questions have no hints. Type a letter, or `next` to see the answer.";
-                self.say(text, console)?;
+            (Some(Step::Question(question)), LessonWord::Hint) => {
+                let next = if question.correct.is_some() { "see the answer" } else { "go on" };
+                let text = format!("Questions have no hints. Type a letter, or `next` to {next}.");
+                self.say(&text, console)?;
             }
 
             // At an exercise.
@@ -299,8 +311,9 @@ impl Lesson {
             (_, LessonWord::Next) => self.finish_chapter(console)?,
             (_, LessonWord::Leave) => self.leave(console)?,
             (_, LessonWord::Again) => self.go_to_chapter(self.chapter, console)?,
+            (_, LessonWord::Retake(number)) => self.retake(number, console)?,
             (_, LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution) => {
-                self.say(self.help(), console)?;
+                self.say(&self.help(), console)?;
             }
         }
         Ok(true)
@@ -333,6 +346,12 @@ impl Lesson {
             !exercise.solution.is_empty()
                 && self.simulation.count_changes() > exercise.solution_length()
         })
+    }
+
+    /// Returns true if the lesson has these chapters. A file that has changed is another lesson.
+    pub fn plays(&self, chapters: &[Chapter]) -> bool {
+        let (own, other) = (&self.course.chapters[0], &chapters[0]);
+        own.number == other.number && own.script == other.script
     }
 
     /// Returns true if the lesson has a question or an exercise.
@@ -439,6 +458,7 @@ impl Lesson {
     fn renew_cluster(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
         self.simulation = self.course.new_cluster(chapter, console)?;
         self.solved_at = None;
+        self.detour = None;
         self.skip_to_end_of(chapter);
         Ok(())
     }
@@ -447,10 +467,14 @@ impl Lesson {
     fn begin_chapter(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
         // It may continue on the cluster of the chapters before it. Replay their commands quietly,
         // to reach the state that they leave behind.
-        for earlier in self.first_on_cluster()..chapter {
-            for line in self.lines_of_chapter(earlier) {
-                let is_quiet = true;
-                self.run_scripted_line(&line, is_quiet, console)?;
+        if self.is_handout() {
+            self.replay_until((chapter, 0), console)?;
+        } else {
+            for earlier in self.first_on_cluster()..chapter {
+                for line in self.lines_of_chapter(earlier) {
+                    let is_quiet = true;
+                    self.run_scripted_line(&line, is_quiet, console)?;
+                }
             }
         }
         self.play_chapter(chapter, console)
@@ -473,9 +497,7 @@ impl Lesson {
 
     /// Returns to the start of the exercise. The homework keeps the moves that this undoes.
     fn undo_moves(&mut self) -> Result<(), CommandError> {
-        if let Some(moves) = self.unsuccessful_moves() {
-            self.keep_attempt(moves, Outcome::Open);
-        }
+        self.keep_open_attempt();
         self.homework.start_over(self.first_on_cluster(), self.place());
         self.simulation.return_to_checkpoint()?;
         self.baseline.follow_shape(&self.simulation)
@@ -485,12 +507,19 @@ impl Lesson {
     /// continues from its own solution.
     fn skip(&mut self, exercise: &Exercise, console: &mut Console) -> Result<(), CommandError> {
         let failed = self.unsuccessful_moves().unwrap_or_default();
+        if self.is_handout() && self.solve_as_before(console)? {
+            return Ok(());
+        }
         self.undo_moves()?;
         if !exercise.solution.is_empty() {
             self.say("The lesson continues from its own solution.", console)?;
             self.play_solution(&exercise.solution, console)?;
             let is_own = false;
             self.record_solved(is_own);
+        } else if let Some(number) = self.task_number().filter(|_| self.is_handout()) {
+            let text =
+                format!("Later steps may build on this exercise. `again {number}` retakes it.");
+            self.say(&format!("Your moves are undone. {text}"), console)?;
         } else if self.steps_ahead() > 0 {
             self.say(SKIPPED_WITHOUT_SOLUTION, console)?;
         }
@@ -529,19 +558,24 @@ impl Lesson {
 
     fn leave(&mut self, console: &mut Console) -> io::Result<()> {
         self.ending = Some(Ending::Left);
-        print("You have left the lesson.", console)
+        print("You have left the lesson.", console)?;
+        if self.is_handout() { self.show_farewell(console) } else { Ok(()) }
     }
 
     fn play_chapter(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
         self.chapter = chapter;
         self.show_title(console)?;
-        let Chapter { title, continues, .. } = &self.course.chapters[chapter];
+        self.narrate_chapter();
+        self.play_from(0, console)
+    }
+
+    fn narrate_chapter(&mut self) {
+        let Chapter { title, continues, .. } = &self.course.chapters[self.chapter];
         // The cluster's first chapter gives the recording its title, so only later ones need an
         // event for theirs.
         if *continues {
             self.simulation.narrate(RecordedEvent::Chapter { text: title.clone() });
         }
-        self.play_from(0, console)
     }
 
     /// Runs the steps starting at `first`, until one waits for the user.
@@ -570,7 +604,7 @@ impl Lesson {
                     self.keep_attempt(Vec::new(), Outcome::Solved);
                     let is_own = true;
                     self.record_solved(is_own);
-                    print("=> Solved, because the goals were already met.", console)?;
+                    self.announce("=> Solved, because the goals were already met.", console)?;
                 }
                 Step::Question(_) | Step::Exercise(_) => break,
                 Step::Scene(_) | Step::Say(_) | Step::Conclude(_) => {}
@@ -667,12 +701,17 @@ impl Lesson {
         }
         if let Some(choice) = choice {
             self.homework.choose(self.place(), choice);
+            self.keep_answers(console)?;
+        }
+        // In a handout, skipping a question leaves its earlier answer.
+        let choice = choice.or(self.homework.choice(self.place()).filter(|_| self.is_handout()));
+        if let Some(choice) = choice {
             self.simulation.narrate(RecordedEvent::Choice { choice });
         }
         for paragraph in chapters::verdict(question, choice).paragraphs() {
             print(&paragraph, console)?;
         }
-        self.play_from(self.step + 1, console)
+        self.leave_question(console)
     }
 
     /// Parses a lesson command, or a choice given by letter or text.
@@ -686,6 +725,11 @@ impl Lesson {
         };
         if let Some(choice) = chapters::parse_choice(text, question) {
             return Some(LessonWord::Choice(choice));
+        }
+        if let Some((word, number)) = text.split_once(' ')
+            && word.eq_ignore_ascii_case("again")
+        {
+            return Some(LessonWord::Retake(number.parse().unwrap_or(0)));
         }
 
         // Any other number could be meant as a choice's position or as its text. It counts as a
@@ -733,7 +777,14 @@ impl Lesson {
     fn show_task(&mut self, console: &mut Console) -> io::Result<()> {
         self.show_goals(console)?;
         self.show_commands(console)?;
-        print(self.help(), console)
+        if self.is_handout() && self.homework.has_solved(self.place()) {
+            print("You have solved this before, and `next` tries that solution.", console)?;
+        }
+        if self.is_handout() && self.is_at_end() && !self.course.is_demo {
+            self.show_tasks(console)?;
+            print(&self.whereabouts(), console)?;
+        }
+        print(&self.help(), console)
     }
 
     /// Prints the checklist. It is not recorded, because the page draws its own.
@@ -761,11 +812,10 @@ impl Lesson {
     }
 
     /// Returns the line that tells the user what to type at the current step.
-    fn help(&self) -> &'static str {
-        if self.course.is_demo {
-            return "";
-        }
-        match self.step() {
+    fn help(&self) -> String {
+        let text = match self.step() {
+            _ if self.course.is_demo => "",
+            _ if self.is_handout() => return self.help_in_handout(),
             Some(Step::Question(_)) => "[type a letter, `next` or `leave`]",
             Some(_) => "[type a command, `hint`, `back`, `again`, `solution`, `next` or `leave`]",
             None if self.has_sequel() => {
@@ -775,7 +825,8 @@ impl Lesson {
                 "[end of the last lesson: `save NAME.kvsim` keeps your answers, `next` finishes]"
             }
             None => "[end of the last lesson: type `next` to finish, `again` or any command]",
-        }
+        };
+        text.to_owned()
     }
 
     /// Records and prints a reply to the student.
@@ -859,6 +910,9 @@ pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses 
 const SKIPPED_WITHOUT_SOLUTION: &str =
     "This exercise comes without a solution, so the next steps may not match the cluster.";
 const COMMANDS_UNDONE: &str = "Your commands were undone so that the lesson can continue.";
+const HANDOUT_COMMANDS: &str = "In a handout, a letter answers a question, and `hint` helps with \
+                                an exercise. `again` starts over, `again N` retakes task N, \
+                                `next` skips ahead, and `leave` returns to your own cluster.";
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and `hint` and `solution` \
                                help with an exercise. `again` starts over, `next` skips ahead, \
                                and `leave` returns to your own cluster.";

@@ -1,5 +1,7 @@
 //! The lessons that a student has left in this session. They keep their answers and moves.
 
+use std::path::Path;
+
 use super::{Chapter, Lesson};
 
 /// The lessons that were put aside, the most recent one last.
@@ -14,14 +16,19 @@ impl Shelf {
         self.0.push(lesson);
     }
 
-    /// Takes the lesson that plays these chapters. A file that has changed is another lesson.
+    /// Takes the lesson that plays these chapters.
     pub fn take(&mut self, chapters: &[Chapter]) -> Option<Lesson> {
-        let wanted = &chapters[0];
-        let index = self.0.iter().position(|lesson| {
-            let first = &lesson.course.chapters[0];
-            first.number == wanted.number && first.script == wanted.script
-        })?;
+        let index = self.0.iter().position(|lesson| lesson.plays(chapters))?;
         Some(self.0.remove(index))
+    }
+
+    /// Lets go of an answer file, which an older version of its handout may still have.
+    pub fn release(&mut self, path: &Path) {
+        self.0.retain(|lesson| lesson.answer_file().is_none_or(|file| file.path() != path));
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Lesson> {
+        self.0.iter_mut()
     }
 
     pub fn last(&self) -> Option<&Lesson> {

@@ -2,6 +2,7 @@
 //! way pass after which the lesson says what is not so.
 
 mod budget;
+mod handouts;
 
 use std::cell::RefCell;
 use std::io::{self, Write};

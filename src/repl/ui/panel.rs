@@ -82,6 +82,15 @@ impl Panel {
                 self.is_gesture = is_gesture;
                 self.run_line(repl, &line)?;
             }
+            PageInput::FileLesson(task) => {
+                (self.speed, self.dropped) = (0.0, None);
+                self.notice = repl.open_file_lesson().err().as_ref().map(sentence_of);
+                if let Some(number) = task
+                    && self.notice.is_none()
+                {
+                    self.run_line(repl, format!("again {number}").as_bytes())?;
+                }
+            }
             PageInput::Continue(moment) => self.on_past_moment(repl, moment)?,
             PageInput::Undo => match self.dropped.take().map(|branch| simulation.restore(branch)) {
                 Some(Ok(())) => self.notice = Some(RESTORED.to_owned()),

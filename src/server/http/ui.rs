@@ -6,7 +6,8 @@
 //! |---|---|
 //! | `GET /` | the page |
 //! | `GET /updates` | server-sent events: states, pulses, and the heartbeats `idle` and `running` |
-//! | `POST /command`, `/gesture`, `/speed`, `/stop`, `/continue`, `/undo`, `/confirm` | 204 |
+//! | `POST /command`, `/gesture`, `/lesson`, `/confirm` | 204 |
+//! | `POST /speed`, `/stop`, `/continue`, `/undo` | 204 |
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |
 //!
@@ -54,6 +55,9 @@ pub enum PageInput {
     /// A command line, with any lines that were `refused` since the previous one. A *gesture* is a
     /// line that the page has written for one click or drag.
     Line { line: Vec<u8>, is_gesture: bool, refused: Option<RefusedLines> },
+    /// Returns to the lesson of `kvsim ui FILE`, or to its task with this number. No line could
+    /// open that lesson, because the page may name no file.
+    FileLesson(Option<usize>),
     /// Sets the speed, in virtual seconds per real second.
     Speed(f64),
     /// Resumes the session from an earlier point.
@@ -317,6 +321,7 @@ fn router(state: &Arc<UiState>) -> Router {
         .route("/updates", get(updates))
         .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await, false)))
         .route("/gesture", post(async |ui: Ui, body| ui.send_line(read(body).await, true)))
+        .route("/lesson", post(file_lesson))
         .route("/confirm", post(confirm))
         .route("/speed", post(speed))
         .route("/continue", post(continue_from))
@@ -386,6 +391,10 @@ async fn save(ui: Ui) -> Result<Response, HttpError> {
 
 async fn continue_from(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
     ui.send(PageInput::Continue(parse(body).await?))
+}
+
+async fn file_lesson(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
+    ui.send(PageInput::FileLesson(parse(body).await?))
 }
 
 async fn confirm(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {

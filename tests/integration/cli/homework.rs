@@ -2,14 +2,9 @@
 
 use std::fs;
 
-use proptest::collection::vec;
-use proptest::sample::select;
-use proptest::strategy::{Strategy, ValueTree};
-use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cli::lessons::SOLUTIONS;
 use crate::cli::{kvsim, objects, text};
 
 /// The second exercise needs the first one's node to be down.
@@ -198,6 +193,27 @@ fn goal_that_holds_by_itself_counts_only_if_the_student_got_there() {
 }
 
 #[test]
+fn handout_in_a_script_writes_only_what_save_does() {
+    let class = Class::new(LESSON);
+    let file = class.take_handout("a; kill node1; again 1; b");
+    assert!(file.contains("b  # That") && file.contains("kill node1\n# solved"), "{file}");
+    class.run(&["lesson", "handout.kvsim"]);
+    assert!(!class.0.path().join("handout.answers.kvsim").exists());
+}
+
+#[test]
+#[ignore = "slow"]
+fn endless_wait_is_refused() {
+    let (_, output) = Class::new(LESSON).grade("advance 1000h\nkill node1\n");
+    let output = output.replace('\n', " ");
+    assert!(output.starts_with("Solved 1 of 3"), "{output}");
+    assert!(
+        output.contains("line 1, `advance 1000h`") && output.contains("10,000,000"),
+        "{output}"
+    );
+}
+
+#[test]
 fn file_that_does_not_tell_a_skip_gets_a_warning() {
     let (_, output) = Class::new(LESSON).grade(answers(&["", "kill node2"]));
     assert!(output.contains("warning: the file does not say how exercise 1 ended"), "{output}");
@@ -318,35 +334,6 @@ fn goal_must_last_if_the_exercise_settles() {
     assert!(class.grade("").1.contains("line 6: `# settle:` takes a duration of up to"));
 }
 
-/// Students mix right moves with wrong ones, skips and second tries.
-#[test]
-#[ignore = "slow"]
-fn grade_is_what_random_students_saw() {
-    let mut runner = TestRunner::deterministic();
-    for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
-        let class = Class::new("");
-        let number = number.to_string();
-        // Further chapters keep the student from leaving the lesson by `next`.
-        let more = "# chapter: More\n#: More.\n".repeat(9);
-        class.write("handout.kvsim", class.run(&["lesson", &number, "--handout"]).1 + &more);
-        let moves = vec!["a", "a", right, right, wrong, "next", "back", "again"];
-        for _ in 0..4 {
-            let student = vec(select(moves.clone()), 2..9).new_tree(&mut runner).unwrap().current();
-            let lines = student.join("\n");
-            class.write("keys", format!("lesson handout.kvsim\n{lines}\nsave mine.kvsim --yes\n"));
-            let (_, screen) = class.run(&["--ephemeral", "run", "--trust", "keys"]);
-
-            let (_, grade) = class.run(&["lesson", &number, "--answer", "mine.kvsim"]);
-            let graded = grade.matches("\nSolved: ").count();
-            let file = class.read("mine.kvsim");
-            assert_eq!(graded, file.matches("\n# solved\n").count(), "{file}{grade}");
-            // A chapter that begins again shows its title again, and the best try counts.
-            let tries = screen.split("--- Lesson").map(|it| it.matches("=> Solved").count());
-            assert_eq!(Some(graded), tries.max(), "{screen}{grade}");
-        }
-    }
-}
-
 #[test]
 fn saved_work_gets_the_result_that_the_student_saw() {
     let class = Class::new(LESSON);
@@ -414,6 +401,7 @@ fn ambiguous_file_is_not_graded() {
     let class = Class::new(LESSON);
     for (file, problem) in [
         ("<!doctype html>\nkill node1\n", "it is a saved page"),
+        ("# handout\nkill node1\n", "it is the handout itself"),
         ("# answer to exercise 1\n# answer to exercise 1\n", "line 2: exercise 1 has a second"),
         ("kill node1\n# answer to exercise 1\n", "line 1 has a command before the first marker"),
         ("# answer to question 1\na\nb\n", "line 3: a question takes only one answer"),

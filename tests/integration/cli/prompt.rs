@@ -223,6 +223,76 @@ fn homework_with_a_wrong_exercise_gets_two_of_three() {
     assert_eq!(code, 1);
 }
 
+const HANDOUT: &str = "# Handout\n# question: Which?\n# choice: This\n# choice: That\n\
+                       # exercise: Kill one.\n# goal: nodes_down = 1\n";
+
+#[test]
+fn handout_survives_a_kill_and_refuses_a_second_session() {
+    for (arguments, name) in [
+        (&["lesson", "week/hw.kvsim"][..], "hw.answers.kvsim"),
+        (&["lesson", "week/hw.kvsim", "--save", "ann.kvsim"], "ann.kvsim"),
+    ] {
+        let folder = temporary();
+        fs::create_dir(folder.path().join("week")).expect("a folder");
+        fs::write(folder.path().join("week/hw.kvsim"), HANDOUT).expect("a handout");
+        let mut terminal = spawn(folder.path(), arguments);
+        see(&mut terminal, &format!("Your answers are saved in {name}"));
+        see(&mut terminal, "lesson> ");
+        shown_before(&mut terminal, "b\r", "[task 2 of 2");
+
+        let (refusal, code) = rest_of(spawn(folder.path(), arguments));
+        assert!(code == 1 && refusal.contains("another kvsim has it open"), "{refusal}");
+        terminal.get_process_mut().kill(expectrl::process::unix::Signal::SIGKILL).expect("a kill");
+        terminal.get_process().wait().expect("its end");
+
+        let mut terminal = spawn(folder.path(), arguments);
+        see(&mut terminal, "1  answered b    Which?");
+        see(&mut terminal, "lesson> ");
+        shown_before(&mut terminal, "kill node1\r", "Hand in that");
+        see(&mut terminal, "lesson> ");
+        assert_eq!(leave(terminal), 0);
+        let (grade, code) =
+            rest_of(spawn(folder.path(), &["lesson", "week/hw.kvsim", "--answer", name]));
+        assert!(code == 0 && grade.contains("(b): Which?"), "{grade}");
+    }
+}
+
+#[test]
+fn handout_at_the_prompt_follows_its_flags() {
+    for (arguments, expected) in [
+        (&["--data-dir", "data"][..], &["hw.answers.kvsim"][..]),
+        (&["--ephemeral"], &[]),
+        (&["--ephemeral", "--save", "ann.kvsim"], &["ann.kvsim"]),
+    ] {
+        let folder = temporary();
+        fs::write(folder.path().join("hw.kvsim"), HANDOUT).expect("a handout");
+        let mut terminal = start(folder.path(), arguments);
+        shown_before(&mut terminal, "lesson hw.kvsim; b; leave; put a 1\r", "Acknowledged");
+        see(&mut terminal, PROMPT);
+        assert_eq!(leave(terminal), 0);
+
+        let has_choice = |name: &&str| {
+            fs::read_to_string(folder.path().join(name)).is_ok_and(|it| it.contains("b  # That"))
+        };
+        let files: Vec<_> =
+            ["hw.answers.kvsim", "ann.kvsim"].into_iter().filter(has_choice).collect();
+        assert_eq!(files, expected);
+    }
+}
+
+#[test]
+fn handout_warns_of_a_folder_that_cannot_be_written() {
+    let folder = temporary();
+    fs::write(folder.path().join("hw.kvsim"), HANDOUT).expect("a handout");
+    let mut terminal = spawn(folder.path(), &["lesson", "hw.kvsim", "--save", "usb/ann.kvsim"]);
+    see(&mut terminal, "warning: your answers are not being saved in usb/ann.kvsim");
+    see(&mut terminal, "lesson> ");
+    fs::create_dir(folder.path().join("usb")).expect("a folder");
+    shown_before(&mut terminal, "b\r", "Your answers are saved in usb/ann.kvsim");
+    let answers = fs::read_to_string(folder.path().join("usb/ann.kvsim")).expect("the answers");
+    assert!(answers.contains("b  # That"), "{answers}");
+}
+
 #[test]
 fn words_of_a_lesson_are_known() {
     let folder = temporary();

@@ -591,6 +591,16 @@ fn next_leaves_a_lesson_that_ends_with_its_exercise() {
 }
 
 #[test]
+fn save_keeps_the_answers_to_the_lesson_of_the_file() {
+    let lesson = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&lesson, "# exercise: Write.\n# goal: writes = 1\n").unwrap();
+    let mut ui = Ui::start(&[lesson.path().to_str().unwrap(), "--save", "ann.kvsim"]);
+    let update = ui.run("put a 1; next; put b 2; lesson 1; a");
+    assert_eq!(update["file_lesson"]["is_open"], false);
+    assert_eq!(ui.end("ann.kvsim"), "# answer to exercise 1: Write.\nput a 1\n# solved\n");
+}
+
+#[test]
 fn lesson_has_no_running_time() {
     let mut ui = Ui::start(&[]);
     ui.post("/speed", "1");

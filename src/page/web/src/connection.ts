@@ -97,6 +97,6 @@ export async function ask<T>(path: string, body: string): Promise<T | undefined>
 /** Keeps inputs in order: a browser may reorder requests that it sends at the same time. */
 let queue: Promise<unknown> = Promise.resolve();
 
-export function enqueue(path: string, body?: string | number | boolean | PastMoment) {
+export function enqueue(path: string, body?: string | number | boolean | PastMoment | null) {
   queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
 }

@@ -11,7 +11,11 @@ export type Dots = { svg: string };
 
 export type ErrorReply = { command?: null, ok: boolean, code: string | null, message: string, problem: string, unchanged: boolean, hint: string | null, indeterminate: boolean };
 
+export type FileLesson = { title: string, is_open: boolean, handout?: Handout };
+
 export type FindingsPage = { command: string, headline: string, columns: Array<Column>, plots: Array<PlotImage>, remarks: Array<string> };
+
+export type Handout = { file?: string, problem?: string, answers: string, download: string, tasks: Array<TaskStatus>, first_task: number };
 
 export type InputOutcome = "present" | "past" | "refused";
 
@@ -38,6 +42,8 @@ export type Preview = { settings: RingSettings, arcs: Arcs, dots: string, walk: 
 
 export type RingSettings = { vnodes: number, replicas: number, read: number, write: number };
 
-export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, client_error?: string };
+export type TaskStatus = { text: string, status: string, is_done: boolean, choice?: number };
+
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, file_lesson?: FileLesson, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, client_error?: string };
 
 export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

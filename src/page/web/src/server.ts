@@ -33,6 +33,8 @@ import type { Completion, OtherRing, Preview, Update } from "./recording";
 import { chosenKey, replacedScene, draft, openNode, panel, preview, reducedMotion, resetView, side } from "./view";
 
 export const controls = signal<Partial<Update>>({});
+/** The handout that the session has started with, even while it is not open. */
+export const handout = computed(() => controls.value.file_lesson?.handout);
 /** The lines that were sent from this page, by keyboard or by mouse. */
 export const history: string[] = [];
 
@@ -84,6 +86,9 @@ function finish(awaited: Awaited, { title, outcome }: Update) {
   switch (awaited.type) {
     case "step":
       if (title === awaited.title && steps.value[awaited.number]) openStep(awaited.number);
+      return;
+    case "task":
+      if (steps.value.length) openStep(steps.value.length - 1);
       return;
     case "continue":
       if (outcome === "present" || (outcome === "past" && !awaited.hasLine)) toEnd();
@@ -168,6 +173,20 @@ export function nextStep() {
   move({ type: "await", awaited: { type: "step", title, number } });
 }
 
+/** Returns to the lesson that the session has started with, or retakes its task with this number. */
+export function openFileLesson(task?: number) {
+  resetView();
+  replacedScene.value = undefined;
+  enqueue("/lesson", task ?? null);
+  if (task) move({ type: "await", awaited: { type: "task" } });
+}
+
+/** Gives another answer to the question on screen, which has this number in the handout. */
+export function changeChoice(task: number, letter: string) {
+  enqueue("/command", `again ${task}; ${letter}`);
+  move({ type: "await", awaited: { type: "step", title: run.value.recording.title, number: stepNumber.value } });
+}
+
 export function continueHere(line?: string, { isGesture = false } = {}) {
   enqueue("/continue", { ...shownMoment.value!, line, is_gesture: isGesture, is_lagging: !past.value });
   batch(() => {
@@ -219,12 +238,16 @@ export function togglePlay() {
   move({ type: "play" });
 }
 
-/** Downloads the session as a page that plays it without kvsim. */
+/** Downloads the answers to a handout, or else the session as a page that plays it without kvsim. */
 export async function save() {
+  if (handout.value) return download(handout.value.download, handout.value.answers, "application/octet-stream");
   const html = await post("/save");
-  if (!html) return;
-  const href = URL.createObjectURL(new Blob([html], { type: "text/html" }));
-  Object.assign(document.createElement("a"), { href, download: "kvsim-run.html" }).click();
+  if (html) download("kvsim-run.html", html, "text/html");
+}
+
+function download(name: string, text: string, type: string) {
+  const href = URL.createObjectURL(new Blob([text], { type }));
+  Object.assign(document.createElement("a"), { href, download: name }).click();
   // The browser may read it only after it has asked for a directory.
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }

@@ -58,6 +58,9 @@ export function write(name, text) {
   return join(cwd, name);
 }
 
+/** Returns the text of a file that kvsim has written in its working directory. */
+export const read = (name) => readFileSync(join(cwd, name), "utf8");
+
 export async function freePort() {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");

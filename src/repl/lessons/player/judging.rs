@@ -1,5 +1,7 @@
 //! Decides whether the open exercise is solved, and keeps the student's attempt at it.
 
+use std::io;
+
 use super::{Ending, Lesson, TYPED_BY_LESSON};
 use crate::command::CommandError;
 use crate::command::numbers::{counted, duration_literal};
@@ -55,12 +57,20 @@ impl Lesson {
         }
         self.show_goals(console)?;
         self.record_solved(is_own);
-        print(if is_own { "=> Solved." } else { SOLVED_BY_LESSON }, console)?;
+        self.announce(if is_own { "=> Solved." } else { SOLVED_BY_LESSON }, console)?;
         if console.has_page {
             self.solved_at = self.simulation.bookmark();
             return Ok(());
         }
         self.play_from(self.step + 1, console)
+    }
+
+    /// Prints the `verdict` on a solved exercise, once the answer file has it.
+    pub(super) fn announce(&mut self, verdict: &str, console: &mut Console) -> io::Result<()> {
+        self.carry_later_solutions(console);
+        self.keep_answers(console)?;
+        print(verdict, console)?;
+        self.show_score(console)
     }
 
     /// Returns the goals that keep the current exercise from being solved.
@@ -92,14 +102,20 @@ impl Lesson {
     pub fn write_homework(&self) -> SavedScript {
         let mut homework = self.homework.clone();
         if let Some(moves) = self.unsuccessful_moves() {
-            let attempt = Attempt { moves, outcome: Outcome::Open };
+            let attempt = Attempt::new(moves, Outcome::Open);
             homework.attempt(self.first_on_cluster(), self.place(), attempt);
         }
         homework.write(&self.course.chapters)
     }
 
     pub(super) fn keep_attempt(&mut self, moves: Vec<String>, outcome: Outcome) {
-        self.homework.attempt(self.first_on_cluster(), self.place(), Attempt { moves, outcome });
+        self.homework.attempt(self.first_on_cluster(), self.place(), Attempt::new(moves, outcome));
+    }
+
+    pub(super) fn keep_open_attempt(&mut self) {
+        if let Some(moves) = self.unsuccessful_moves() {
+            self.keep_attempt(moves, Outcome::Open);
+        }
     }
 
     /// Keeps the `failed` moves, which are undone, and what the lesson has played in their place.

@@ -17,6 +17,10 @@ impl Lesson {
             return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
         }
         let Some(exercise) = self.open_exercise() else { return Ok(()) };
+        if self.is_handout() && parsed.opens_file() && *effect != Effect::Looks {
+            let instead = "use a command without a file, because grading opens none".to_owned();
+            return Err(UsageError::NotHere { command: spec.name, place: "homework", instead });
+        }
 
         // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
         let name = match command {

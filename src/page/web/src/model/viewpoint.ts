@@ -21,6 +21,8 @@ export interface Place {
 export type Awaited =
   /** A lesson's next step. */
   | { type: "step"; title: string; number: number }
+  /** The task that the student retakes. */
+  | { type: "task" }
   /** A line in the past, or the button "Continue from here", which has none. */
   | { type: "continue"; hasLine: boolean; from: Mode }
   | { type: "undo" }

@@ -5,8 +5,9 @@ import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
 import { currentStep, data, heading, lesson, run } from "../player";
 import type { ListedLesson } from "../recording";
-import { controls, save, sendInPresent } from "../server";
+import { controls, handout, openFileLesson, save, sendInPresent } from "../server";
 import { chapter, chapters, chosenKey, dark, openChapter, showsMore } from "../view";
+import { HandIn, Tasks } from "./Handout";
 import { KeyFinder } from "./KeyFinder";
 import { IconButton, MarkSymbol, Prose } from "./parts";
 
@@ -15,6 +16,7 @@ export function Header() {
   const alert = gone.value
     ? `kvsim does not answer. This is the last state that it sent.${data.mode === "live" ? " If you start kvsim ui again, open the new address that it prints." : ""}`
     : refusal.value;
+  const { file, problem } = handout.value ?? {};
   return (
     <header>
       <h1>
@@ -26,6 +28,7 @@ export function Header() {
         {data.mode === "saved" && `seed ${seed}`}
       </span>
       {controls.value.data_dir && <span class="directory">Data in {controls.value.data_dir}</span>}
+      {file && !problem && <span class="directory">Answers in {file}</span>}
       {!currentStep.value && (data.mode !== "live" || showsMore.value || chosenKey.value) && <KeyFinder />}
       {chapters.length > 1 && (
         <select
@@ -42,13 +45,22 @@ export function Header() {
       )}
       {data.mode === "live" && <Lessons lessons={data.lessons} />}
       {data.mode === "live" && (
-        <button title="Save this run as a page that plays it without kvsim" disabled={gone.value} onClick={save}>
+        <button
+          title={handout.value ? "Download your answers" : "Save this run as a page that plays it without kvsim"}
+          disabled={gone.value && !handout.value}
+          onClick={save}
+        >
           Save
         </button>
       )}
       <ThemeButton />
       {data.mode !== "watch" && <Help />}
       {alert && <p role="alert">{alert}</p>}
+      {problem && (
+        <p role="alert">
+          Your answers are not being saved in {file} ({problem}). Press Save to download them.
+        </p>
+      )}
     </header>
   );
 }
@@ -75,23 +87,44 @@ function Lessons({ lessons }: { lessons: ListedLesson[] }) {
   const numbered = lessons.map((lesson, i) => ({ ...lesson, number: i + 1 }));
   const start = (number: number) => number !== controls.value.lesson_number && sendInPresent(`lesson ${number}`);
   const solved = numbered.filter(({ number }) => controls.value.solved?.includes(number));
+  const fileLesson = controls.value.file_lesson;
 
-  // The list is also the ending, and opens when the student leaves the last lesson at its end.
+  // The list is also the ending, and opens when the student leaves the last lesson or the handout at its end.
   const isEnding = useSignal(false);
-  const wasAtEnd = useRef(false);
+  const atEndOf = useRef<"course" | "handout" | undefined>(undefined);
   useSignalEffect(() => {
-    const { lesson, lesson_number } = controls.value;
-    if (wasAtEnd.current && !lesson) {
-      isEnding.value = true;
+    const { lesson, lesson_number, file_lesson, has_next_lesson, steps_ahead } = controls.value;
+    if (atEndOf.current && !lesson) {
+      isEnding.value = atEndOf.current === "course";
       dialog.current!.showModal();
     }
-    wasAtEnd.current = lesson === "end" && lesson_number === lessons.length;
+    if (lesson === "end" && lesson_number === lessons.length) atEndOf.current = "course";
+    else if (file_lesson?.is_open && file_lesson.handout && !has_next_lesson && !steps_ahead)
+      atEndOf.current = "handout";
+    else atEndOf.current = undefined;
   });
   return (
     <>
       <button onClick={() => dialog.current!.showModal()}>Lessons</button>
       <dialog ref={dialog} class="lessons" aria-label="Lessons" onClose={() => (isEnding.value = false)}>
         <form method="dialog">
+          {fileLesson && (
+            <section class="homework">
+              <h2>{fileLesson.handout ? "Your homework" : "Your lesson"}</h2>
+              {fileLesson.handout && <HandIn handout={fileLesson.handout} />}
+              <div class="buttons">
+                <button class="primary" onClick={() => fileLesson.is_open || openFileLesson()}>
+                  Go to {fileLesson.handout ? "the handout" : fileLesson.title}
+                </button>
+                {fileLesson.handout && (
+                  <button type="button" onClick={save}>
+                    Save
+                  </button>
+                )}
+              </div>
+              {fileLesson.handout && <Tasks handout={fileLesson.handout} />}
+            </section>
+          )}
           <h2>{isEnding.value ? "The end of the course" : "Lessons"}</h2>
           <p>
             You have solved {solved.length} of {lessons.length} lessons.

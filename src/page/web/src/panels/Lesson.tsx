@@ -8,14 +8,25 @@ import { counted } from "../model/text";
 import { isAtExercise } from "../offers";
 import { answers, data, index, isStepOpen, move, openStep, run, stepNumber, steps } from "../player";
 import { operation } from "../scene";
-import { controls, nextStep, sendInPresent } from "../server";
-import { chapter, chapters, replacedScene, openChapter, resetView } from "../view";
+import { changeChoice, controls, handout, nextStep, openFileLesson, sendInPresent } from "../server";
+import { chapter, chapters, isUnfolded, replacedScene, openChapter, resetView } from "../view";
 import { Actions } from "./Actions";
 import { Answer } from "./Answer";
+import { HandIn } from "./Handout";
 import { classes, Prose, words } from "./parts";
 
 /** The number of steps after the one on screen. kvsim sends steps only up to the one at which it waits. */
 const remaining = computed(() => steps.value.length - 1 - stepNumber.value + (controls.value.steps_ahead ?? 0));
+
+const openHandout = computed(() => (controls.value.file_lesson?.is_open ? handout.value : undefined));
+
+/** The task on screen, with its number, if it is part of a handout. */
+const task = computed(() => {
+  if (!openHandout.value) return undefined;
+  const earlier = steps.value.slice(0, stepNumber.value).filter(({ paragraph }) => paragraph.type !== "say");
+  const number = openHandout.value.first_task + earlier.length;
+  return { ...openHandout.value.tasks[number - 1], number };
+});
 
 export function Lesson({ step }: { step: Step }) {
   const { paragraph } = step;
@@ -28,6 +39,10 @@ export function Lesson({ step }: { step: Step }) {
       (isStepOpen.value ? text : onwards).current!.focus({ preventScroll: true });
   }, [id, isStepOpen.value]);
   useLayoutEffect(() => scrollTo(0, 0), [id]);
+  // Only the built-in exercises are sure to have a button for each move of their solution.
+  useLayoutEffect(() => {
+    if (paragraph.type === "exercise" && controls.value.file_lesson?.is_open) isUnfolded.value = true;
+  }, [id]);
 
   const goTo = (number: number, plays: boolean) => {
     resetView();
@@ -40,13 +55,16 @@ export function Lesson({ step }: { step: Step }) {
       <div class="step-text" ref={text} tabIndex={-1} aria-live="polite">
         <hgroup>
           <h2>{{ say: `Step ${stepNumber.value + 1}`, question: "Question", exercise: "Exercise" }[paragraph.type]}</h2>
-          <p class="remaining">{remaining.value ? counted(remaining.value, "more step") : "Last step"}</p>
+          <p class="remaining">{progress(step)}</p>
         </hgroup>
         <p class={classes({ paragraph: true, conclusion: paragraph.type === "say" && paragraph.conclusion })}>
           <Prose text={paragraph.text} />
         </p>
         {paragraph.type === "question" && <Choices question={paragraph} step={step} />}
         {paragraph.type === "exercise" && <Exercise key={id} exercise={paragraph} step={step} />}
+        {openHandout.value && !remaining.value && !isStepOpen.value && !controls.value.has_next_lesson && (
+          <HandIn handout={openHandout.value} />
+        )}
       </div>
       <nav aria-label="Steps">
         <button disabled={!stepNumber.value} onClick={() => goTo(stepNumber.value - 1, false)}>
@@ -71,14 +89,21 @@ export function Lesson({ step }: { step: Step }) {
   );
 }
 
+function progress({ paragraph }: Step): string {
+  if (task.value && paragraph.type !== "say") return `Task ${task.value.number} of ${handout.value!.tasks.length}`;
+  if (remaining.value) return counted(remaining.value, "more step");
+  return openHandout.value && controls.value.has_next_lesson ? "End of the chapter" : "Last step";
+}
+
 /** Returns the label of the button that leads on, and its action unless the reader cannot go on. */
 function nextAction(): [string, (() => void) | undefined] {
   const { paragraph } = steps.value[stepNumber.value];
   // An exercise cannot be solved in a saved file.
   if (isStepOpen.value && (data.mode === "live" || paragraph.type === "question")) return ["Continue", undefined];
   if (remaining.value) return ["Continue", nextStep];
+  const sequel = openHandout.value ? "Next chapter" : "Next lesson";
   if (data.mode === "live")
-    return [controls.value.has_next_lesson ? "Next lesson" : "Finish", gone.value ? undefined : nextStep];
+    return [controls.value.has_next_lesson ? sequel : "Finish", gone.value ? undefined : nextStep];
   return chapter.value + 1 < chapters.length
     ? ["Next chapter", () => openChapter(chapter.value + 1)]
     : ["The end", undefined];
@@ -94,8 +119,12 @@ const letter = (choice: number) => String.fromCharCode("a".charCodeAt(0) + choic
 
 function Choices({ question, step }: { question: Entry<"question">; step: Step }) {
   const isOpen = isStepOpen.value;
-  const chosen = data.mode === "saved" ? answers.value.get(question) : lastOf(step, "choice")?.choice;
-  const choose = (choice: number) => (data.mode === "saved" ? reveal(question, choice) : sendInPresent(letter(choice)));
+  const chosen = data.mode === "saved" ? answers.value.get(question) : (task.value ?? lastOf(step, "choice"))?.choice;
+  const choose = (choice: number) => {
+    if (data.mode === "saved") reveal(question, choice);
+    else if (task.value && !isOpen) changeChoice(task.value.number, letter(choice));
+    else sendInPresent(letter(choice));
+  };
   // A handout does not know the answer.
   const { correct } = question;
   return (
@@ -108,7 +137,7 @@ function Choices({ question, step }: { question: Entry<"question">; step: Step }
             chosen: i === chosen,
             judged: correct !== undefined,
           })}
-          disabled={!isOpen || gone.value}
+          disabled={!(isOpen || task.value) || gone.value}
           onClick={() => choose(i)}
         >
           <code>{letter(i)}</code>{" "}
@@ -170,6 +199,18 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
           {isOpen && hasSolution && link("Show the solution", showSolution)}
           {isOpen && !hasSolution && isLive && link("Skip", nextStep)}
         </div>
+      )}
+      {task.value && !isAtExercise.value && (
+        <div class="buttons aids">{link("Retake", () => openFileLesson(task.value!.number))}</div>
+      )}
+      {isOpen && task.value?.is_done && (
+        <p class="note">Your answers have a solution of an earlier try. Skip keeps it if it still works.</p>
+      )}
+      {solved?.own && task.value?.is_done === false && (
+        <p class="note">
+          This solution does not count yet, because your solutions of later exercises do not work after it. Your answers
+          keep those, until this try has solved as many.
+        </p>
       )}
       {isOpen && showsHint.value && (
         <p class="verdict">
