@@ -190,6 +190,10 @@ impl Repl {
         driver: &mut dyn Driver,
     ) -> Result<Option<Flow>, CommandError> {
         let Ok(parsed) = &input.parsed else { return Ok(None) };
+        if let Some(path) = parsed.command.written_file() {
+            driver.allow(parsed)?;
+            self.check_not_answer_file(path)?;
+        }
         match &parsed.command {
             Command::Nested(command) => {
                 driver.allow(parsed)?;

@@ -1,13 +1,13 @@
 //! The lessons of a session: opening and leaving them, and finding the student's homework.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::Repl;
 use super::lessons::{self, Chapter, Ending, Lesson};
 use crate::command::CommandError;
-use crate::session::save::SavedScript;
+use crate::session::save::{self, SavedScript};
 
 impl Repl {
     /// Plays a lesson up to its first question or exercise, or returns to where the user left it.
@@ -28,11 +28,10 @@ impl Repl {
             self.lesson = Some(Lesson::open(chapters, is_recording, &mut self.console)?);
             return Ok(());
         };
-        self.shelf.release(&path);
         self.lesson =
             Some(lessons::open_handout(chapters, &path, is_recording, &mut self.console)?);
         // The file of `--save` belongs to this handout now.
-        self.answer_path = None;
+        self.answer_path.take_if(|named| *named == path);
         self.save_at_end.take_if(|target| target.path() == path);
         Ok(())
     }
@@ -40,6 +39,9 @@ impl Repl {
     /// Returns the file that keeps the answers to a lesson, if it gets one.
     fn answer_path_for(&mut self, chapter: &Chapter) -> Option<PathBuf> {
         let default = chapter.answer_file().filter(|_| self.is_attended)?;
+        if let Some(path) = self.shelf.release(chapter) {
+            return Some(path);
+        }
         let has_own_session = self.has_used_own_cluster();
         let target = self.save_at_end.as_ref().filter(|it| it.is_script() && !has_own_session);
         let named = self.answer_path.clone().or(target.map(|target| target.path().to_owned()));
@@ -63,6 +65,17 @@ impl Repl {
     /// Brings the answer file of the open lesson up to date.
     pub(super) fn keep_answers(&mut self) -> io::Result<()> {
         self.lesson.as_mut().map_or(Ok(()), |lesson| lesson.keep_answers(&mut self.console))
+    }
+
+    /// Keeps `save` from replacing the answer file of a handout.
+    pub(super) fn check_not_answer_file(&mut self, path: &Path) -> Result<(), CommandError> {
+        let lessons = self.lesson.iter_mut().chain(self.shelf.iter_mut());
+        let mut files = lessons.filter_map(|lesson| lesson.answer_file());
+        if files.any(|file| save::resolved(file.path()) == save::resolved(path)) {
+            let problem = "it takes your answers to a handout after every move";
+            return Err(save::not_written(path, problem, "choose another name"));
+        }
+        Ok(())
     }
 
     /// Says at the end of the session where the answers are, after a last attempt to write them.

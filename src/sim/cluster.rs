@@ -207,6 +207,7 @@ impl Cluster {
             }
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
+        cluster.world.events.add_ring(&cluster.world.topology.record().members);
         Ok((cluster, report))
     }
 

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
+use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::recording::QuizQuestion;
 
 use super::answers::{Answer, Answers, Line, Passed};
@@ -248,7 +249,8 @@ impl Replay<'_> {
         if self.console.interrupt.is_set() {
             return Err(CommandError::stopped_unchanged(Work::Grading));
         }
-        if let Some(error @ CommandError::Usage(_)) = error
+        if let Some(error) = error
+            && error.code() == Some(ErrorCode::Usage)
             && self.refused.len() < MAX_REFUSED
         {
             let diagnostic = error.diagnostic();
@@ -298,7 +300,7 @@ impl Replay<'_> {
         for Task { marker, place, .. } in tasks(&self.lesson.course.chapters) {
             if self.given_up.contains(&place) {
                 let events = counted(self.lesson.course.grading_budget(), "event");
-                let moves = counted(MAX_MOVES, "move");
+                let moves = counted(MAX_MOVES, "line");
                 doubts.push(format!(
                     "grading gave up on the cluster of {marker}, at the limit of {events} or \
                      {moves}"
@@ -372,20 +374,23 @@ fn choice_in(lines: &[Line], question: &QuizQuestion) -> Result<Option<usize>, S
     }
 }
 
-/// Returns a warning if the comment after the letter of `choice` is the text of another choice.
-/// Either the student has edited the letter, or the teacher has moved the choices.
+/// Returns a warning unless the comment after the letter of `choice` begins with its text. Either
+/// the student has edited the letter, or the teacher has changed the choices.
 fn contradiction(line: &Line, choice: usize, question: &QuizQuestion) -> Option<String> {
     let (_, comment) = str::from_utf8(&line.bytes).ok()?.split_once('#')?;
-    let is_meant = |text: &String| text.eq_ignore_ascii_case(comment.trim());
-    if is_meant(&question.choices[choice]) {
-        return None;
-    }
-    let (number, graded) = (line.number, letter(choice));
-    let other = letter(question.choices.iter().position(is_meant)?);
-    Some(format!("line {number}: graded as {graded}, but its text is that of choice {other}"))
+    let comment = comment.trim();
+    let is_meant = |text: &String| text.eq_ignore_ascii_case(comment);
+    let begins_alike = comment.to_lowercase().starts_with(&question.choices[choice].to_lowercase());
+    let text = match question.choices.iter().position(is_meant) {
+        _ if is_meant(&question.choices[choice]) => return None,
+        Some(other) => format!("that of choice {}", letter(other)),
+        None if begins_alike => return None,
+        None => format!("'{}'", escape::abbreviated(comment.as_bytes())),
+    };
+    Some(format!("line {}: graded as {}, but its text is {text}", line.number, letter(choice)))
 }
 
-/// The goals are checked after each move, also after one that runs no event.
+/// The goals are checked after each line, also after one that is refused or undone.
 const MAX_MOVES: u64 = 10_000;
 /// A grade names only the first refused moves. A file of prose would have one in each line.
 const MAX_REFUSED: usize = 20;

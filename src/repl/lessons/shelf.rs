@@ -1,8 +1,9 @@
 //! The lessons that a student has left in this session. They keep their answers and moves.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use super::{Chapter, Lesson};
+use crate::session::save;
 
 /// The lessons that were put aside, the most recent one last.
 #[derive(Default)]
@@ -22,9 +23,15 @@ impl Shelf {
         Some(self.0.remove(index))
     }
 
-    /// Lets go of an answer file, which an older version of its handout may still have.
-    pub fn release(&mut self, path: &Path) {
-        self.0.retain(|lesson| lesson.answer_file().is_none_or(|file| file.path() != path));
+    /// Closes an older version of the handout of `chapter`, and returns the path of its answers.
+    pub fn release(&mut self, chapter: &Chapter) -> Option<PathBuf> {
+        let file_of = |chapter: &Chapter| chapter.path.as_deref().map(save::resolved);
+        let is_older = |lesson: &Lesson| {
+            lesson.answer_file().is_some()
+                && file_of(&lesson.course.chapters[0]) == file_of(chapter)
+        };
+        let older = self.0.remove(self.0.iter().position(is_older)?);
+        older.answer_file().map(|file| file.path().to_owned())
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Lesson> {

@@ -49,6 +49,13 @@ pub fn write(simulation: &Simulation) -> SavedScript {
 }
 
 impl Simulation {
+    /// Counts the commands that have had an effect since the checkpoint, and their bytes.
+    pub fn size_since_checkpoint(&self) -> (usize, usize) {
+        let recent = self.journal.past().skip(self.journal.checkpoint());
+        let commands = recent.filter(|entry| entry.had_effect());
+        (commands.clone().count(), commands.map(|entry| entry.text().len()).sum())
+    }
+
     /// Returns the lines that repeat what has changed the cluster since the checkpoint.
     pub fn lines_since_checkpoint(&self) -> Vec<String> {
         let recent = self.journal.past().skip(self.journal.checkpoint());

@@ -505,7 +505,8 @@ impl<'a> Inspector<'a> {
         self.observers.trace.hash()
     }
 
-    /// Counts the messages and timers so far. A large message counts as several.
+    /// Counts the messages and timers so far. A large message counts as several, and so do the
+    /// building of a ring and the replay of a log.
     pub fn events_run(&self) -> u64 {
         self.world.events.count
     }

@@ -34,6 +34,7 @@ impl World {
             self.faults.last_disruption = self.now;
         }
         if before.stage() != self.topology.stage() {
+            self.events.add_ring(&self.topology.record().members);
             self.trigger_scheduled_kills(self.topology.stage());
         }
         sink.observe(self, Observation::TopologyChanged { node, before: &before });

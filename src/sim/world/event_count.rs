@@ -4,6 +4,7 @@
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::Body;
 use kvsim_core::protocol::message::{Reply, Request};
+use kvsim_core::ring::Member;
 use kvsim_core::types::Entry;
 
 use super::event::SimEvent;
@@ -13,11 +14,12 @@ use super::event::SimEvent;
 pub(crate) struct EventCount {
     pub count: u64,
     pub limit: u64,
+    has_reported: bool,
 }
 
 impl Default for EventCount {
     fn default() -> EventCount {
-        EventCount { count: 0, limit: u64::MAX }
+        EventCount { count: 0, limit: u64::MAX, has_reported: false }
     }
 }
 
@@ -25,12 +27,21 @@ impl EventCount {
     /// Counts an event. Returns true if it is the first beyond the limit.
     #[inline]
     pub fn add(&mut self, event: &SimEvent) -> bool {
-        let before = self.count;
         self.count += 1;
         if let SimEvent::Arrive { envelope, .. } = event {
             self.count += bulk(&envelope.body) as u64;
         }
-        self.is_over_limit() && before <= self.limit
+        self.is_over_limit() && !std::mem::replace(&mut self.has_reported, true)
+    }
+
+    /// Counts the building of a ring, which takes long but is no event.
+    pub fn add_ring(&mut self, members: &[Member]) {
+        self.count += 4 * members.iter().map(|member| u64::from(member.vnodes)).sum::<u64>();
+    }
+
+    /// Likewise counts the replay of a log with this many writes.
+    pub fn add_recovery(&mut self, writes: u64) {
+        self.count += writes;
     }
 
     pub fn is_over_limit(&self) -> bool {

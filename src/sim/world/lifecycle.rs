@@ -220,6 +220,7 @@ impl World {
         self.newest = self.newest.max(newest).max(cleared_before);
 
         self.faults.last_disruption = now;
+        self.events.add_recovery(recovered.writes);
         self.hosts.start(id, node, &recovered.wal, now);
         self.hosts.size_cache(id, self.config.cache_entries);
         sink.observe(self, Observation::ProcessStarted { node: id, newest });

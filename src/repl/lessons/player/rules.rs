@@ -2,6 +2,7 @@
 
 use super::Lesson;
 use crate::command::grammar::{self, JournalCommand, SimulatorCommand, TransactionCommand};
+use crate::command::numbers::counted;
 use crate::command::{Command, Effect, ParsedCommand, UsageError};
 use crate::repl::lessons::exercise::split_words;
 use crate::session::input::{Input, Suggestions};
@@ -20,6 +21,23 @@ impl Lesson {
         if self.is_handout() && parsed.opens_file() && *effect != Effect::Looks {
             let instead = "use a command without a file, because grading opens none".to_owned();
             return Err(UsageError::NotHere { command: spec.name, place: "homework", instead });
+        }
+        let is_travel = matches!(
+            command,
+            Command::Journal(JournalCommand::Back { .. } | JournalCommand::Redo { .. })
+                | Command::Simulator(SimulatorCommand::GoTo { .. })
+        );
+        let (moves, bytes) = self.simulation.size_since_checkpoint();
+        let is_full = moves >= MAX_MOVES || bytes + text.len() > MAX_MOVES_KIB << 10;
+        if is_full && !is_travel && *effect != Effect::Looks {
+            let moves = counted(MAX_MOVES as u64, "move");
+            return Err(UsageError::BadSetting {
+                command: spec.name,
+                problem: format!(
+                    "an exercise takes at most {moves}, of {MAX_MOVES_KIB} KiB in all"
+                ),
+                hint: "undo some with `back`, or type `again` to start over".to_owned(),
+            });
         }
 
         // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
@@ -75,4 +93,7 @@ impl Lesson {
     }
 }
 
+/// These keep a student's file within what grading reads and replays.
+const MAX_MOVES: usize = 4_000;
+const MAX_MOVES_KIB: usize = 256;
 const HINT_IN_EXERCISE: &str = "type `hint` for help with this exercise";

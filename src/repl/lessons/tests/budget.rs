@@ -50,6 +50,7 @@ fn move_beyond_the_budget_changes_nothing() {
         ("", "fill 1000000"),
         ("", "clients --keys 10 --value-size 1MB"),
         ("advance 1m", "config nodes 20"),
+        ("", "config vnodes 4096"),
         ("clients --rate 100000 --keys 1; config timeout 1h; pause node1 node3", "put a 1"),
     ] {
         let mut student = Student::taking(course(EXERCISE));
@@ -111,6 +112,28 @@ fn refused_step_spoils_its_transaction_in_grading_too() {
 }
 
 #[test]
+fn restarts_count_their_logs() {
+    let mut student = Student::taking(course(&format!("fill 6000\n{EXERCISE}")));
+    student.sees("kill node1; restart node1", "node1 is up");
+    student.sees("kill node1; restart node1", REFUSED);
+}
+
+#[test]
+fn student_cannot_write_a_file_that_is_too_long_to_grade() {
+    let long = format!("put a {}", "x".repeat(100_000));
+    for (line, count) in [("consistency one", 4_000), (&long, 2)] {
+        let mut student = Student::taking(course(EXERCISE));
+        for _ in 0..count {
+            student.output.0.borrow_mut().clear();
+            assert!(!student.types(line).contains("error"));
+        }
+        student.sees(line, "at most 4,000 moves, of 256 KiB");
+        student.sees("back; kill node2", "=> Solved.");
+        assert_eq!(solved(&grade(EXERCISE, &student.lesson.write_homework().text)), [true]);
+    }
+}
+
+#[test]
 fn settling_has_a_budget() {
     let mut student = Student::taking(course(&format!("{EXERCISE}# settle: 10m\n")));
     student.sees("kill node2", "must last for 600s, which takes over 10,000 events");
@@ -119,9 +142,12 @@ fn settling_has_a_budget() {
 
 #[test]
 fn grading_refuses_what_the_student_is_refused() {
-    let grade = grade(EXERCISE, "advance 1m\nadvance 1m\nkill node2\n");
+    let grade = grade(
+        EXERCISE,
+        "advance 1m\nadvance 1m\nclients --rate 100000 --value-size 1MB\nkill node2\n",
+    );
     assert_eq!(solved(&grade), [true]);
-    let [refused] = &grade.refused[..] else { panic!("{grade:?}") };
+    let [refused, _] = &grade.refused[..] else { panic!("{grade:?}") };
     assert!(refused.line == 2 && refused.reason.contains(REFUSED), "{grade:?}");
 }
 
@@ -133,7 +159,7 @@ fn grading_gives_up_on_one_cluster_only() {
         (format!("advance 1m\n{}", "back; redo\n".repeat(20)), false),
         (format!("advance 1m\n{}", "config seed 2; config seed 3\n".repeat(20)), false),
         (format!("advance 1m\n{}", "config nodes 20\n".repeat(20)), false),
-        ("consistency one\n".repeat(10_000), false),
+        ("nodes\n".repeat(10_000), false),
         // This makes the lesson's own `advance` costly.
         ("clients --rate 1000 --keys 1\n".to_owned(), true),
     ] {

@@ -239,6 +239,7 @@ fn other_files_are_never_replaced() {
         (format!("{mine}# answer to exercise 1: Last week.\nget a\n"), "it answers 'Last week.'"),
         (format!("{mine}# answer to exercise 9\nget a\n"), "fits no task"),
         (mine.replace("b\n", "b  # This\n"), "its text is that of choice a"),
+        (mine.replace("b\n", "b  # Those\n"), "its text is 'Those'"),
         ("<!doctype html>\n".to_owned(), "it is a saved page"),
     ] {
         let message = desk.refusal(&content);
@@ -309,6 +310,19 @@ fn new_version_of_a_handout_takes_the_answers_along() {
     fs::copy(desk.file(), newer.file()).unwrap();
     newer.sees(&mut newer.start().unwrap(), "again 1; b", "end of the handout");
     assert_eq!((newer.solved(), newer.choices()), (vec![true; 4], "bba".to_owned()));
+}
+
+#[test]
+fn answer_file_stays_with_its_handout() {
+    let desk = Desk::new(LESSON);
+    let repl = &mut desk.start().unwrap();
+    let path = desk.folder.path().join("handout.kvsim");
+    desk.types(repl, "b; leave; put a 1");
+    desk.sees(repl, &format!("save '{}' --yes", desk.file().display()), "takes your answers");
+
+    fs::write(&path, fs::read_to_string(&path).unwrap() + "# hint: Use put.\n").unwrap();
+    desk.sees(repl, &format!("lesson '{}'; kill node1", path.display()), "=> Solved.");
+    assert_eq!((desk.solved()[0], desk.choices()), (true, "b-".to_owned()));
 }
 
 #[test]
