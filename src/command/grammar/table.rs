@@ -551,6 +551,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| args.on_nodes(|_| Ok(NodeFault::Resume))),
     command(Break, "partition", Need::Faults, Writes, &[required("A,B [| C]", ArgKind::Sides)])
         .brief("cut the network between nodes")
+        .on_nodes(OWN_NETWORK)
         .repeats(1)
         .summary(
             "Cuts nodes off from all others, even those added later. `node1,node2 | node3` drops \
@@ -567,6 +568,7 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Fault(FaultCommand::Partition { sides, is_one_way }))
         }),
     command(Break, "heal", Need::Faults, Writes, &[HEAL_SCOPE])
+        .on_nodes(OWN_NETWORK)
         .brief("end the faults")
         .see_also(&["restart ID"])
         .summary("Ends all faults, or only network, disk or clock faults, and lists them.")
@@ -971,6 +973,8 @@ impl Spec {
     }
 }
 
+const OWN_NETWORK: &str = "run `kvsim --engine kvsim`, which starts real nodes that it can \
+                           partition, or `kvsim` for a simulated cluster";
 const CLOCKS_AND_DISKS: &str =
     "run `kvsim` in your shell to inject faults into simulated clocks and disks";
 const INSIDE_NODES: &str =

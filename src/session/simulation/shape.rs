@@ -124,11 +124,15 @@ fn remedy_for_old_directory(change: &SettingChange, config: &ClusterConfig) -> S
     let shape = settings::difference(&defaults, config)
         .filter(|(setting, _)| matches!(setting.change, Change::Shape | Change::Startup));
     let command = format!("kvsim --ephemeral {}", settings::flags(shape));
-    format!("to try it in memory, run `{}` in your shell", command.trim_end())
+    format!(
+        "to try it in memory, run `{}` in your shell; to keep your keys, `dump` them, and `load` \
+         them into a new directory with these flags",
+        command.trim_end()
+    )
 }
 
-/// Takes the measures that `config` compares, as if nothing had changed.
-fn measure(cluster: &Cluster) -> Vec<Comparison> {
+/// Returns the measures that `config` compares.
+fn compared() -> Vec<&'static Measure> {
     // `failed` also covers the earlier runs of clients, and the keys of one command.
     let is_compared = |measure: &&Measure| {
         measure.role == Role::Anomaly

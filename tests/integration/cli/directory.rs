@@ -660,3 +660,11 @@ fn oversized_metadata_file_is_refused() {
         assert!(said.contains("KV-E103") && said.contains(name), "{said}");
     }
 }
+
+#[test]
+fn shape_of_an_earlier_session_changes_by_dump_and_load() {
+    let folder = tempfile::tempdir().unwrap();
+    on_directory(folder.path(), "put a 1", &[]);
+    let (_, _, said) = on_directory(folder.path(), "config replicas 2", &[]);
+    assert!(said.contains("`dump` them, and `load` them into a new directory"), "{said}");
+}
