@@ -107,7 +107,7 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     if let Some(action) = &cli.action {
         cli.shared = action.shared_flags();
     }
-    let mut given = setting_flags::given(innermost(matches));
+    let flags = setting_flags::given(innermost(matches));
 
     // The `# with:` line of a script supplies the flags that the command line lacks.
     if let Some(
@@ -118,15 +118,16 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
         && !paths::is_stream(file)
     {
         let access = FileAccess::for_script(Some(file), cli.shared.trust.value);
-        given = given.or(script_header::from_file(file, &access).map_err(invalid)?);
+        cli.shared.header = script_header::from_file(file, &access).map_err(invalid)?;
     }
 
-    // The flags of a sweep may be valid only together with its varied settings.
+    // The varied settings of a sweep join its flags, which may be valid only together with them.
     if let Some(CliCommand::Sweep { .. }) = cli.action {
-        cli.shared.settings = given;
+        cli.shared.settings = flags;
         return Ok(cli);
     }
 
+    let given = flags.or(cli.shared.header.clone());
     let defaults = setting_flags::defaults(matches.subcommand_name().unwrap_or_default());
     let config = given.apply(&defaults).map_err(|conflict| invalid(conflict.describe("--")))?;
     let recover_prefix = cli.shared.storage.recover.is_some();

@@ -75,7 +75,8 @@ fn run_subcommand(
                 None => commands_or_stdin(flags.commands),
             };
             let is_csv = shared.format.value == benchmark::Format::Csv;
-            repl::run_sweep(sweep, super::sweep::command_line(), &options(input), is_csv)?
+            let command = super::sweep::command_line();
+            repl::run_sweep(sweep, command, &shared.header, &options(input), is_csv)?
         }
         CliCommand::Demo { chapter, no_pause, .. } => {
             repl::demo(chapter, !no_pause, &options(LineSource::Standard))?

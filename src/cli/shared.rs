@@ -23,9 +23,12 @@ pub(super) struct SharedFlags {
     #[command(flatten)]
     pub(super) storage: StorageFlags,
 
-    /// The settings that the flags and a script's header give.
+    /// The settings that the flags and a script's header give. A sweep has only those of the flags.
     #[arg(skip)]
     pub(super) settings: Overrides,
+    /// The settings of that header.
+    #[arg(skip)]
+    pub(super) header: Overrides,
 
     /// The configuration that results from `settings`.
     #[arg(skip)]

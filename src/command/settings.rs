@@ -184,6 +184,17 @@ impl Overrides {
         if self.has(name) { Some(value) } else { None }
     }
 
+    /// Adds `later` ones from the same source, as further flags do on a command line.
+    pub(crate) fn and(&self, later: impl IntoIterator<Item = Override>) -> Overrides {
+        self.0.iter().cloned().chain(later).collect()
+    }
+
+    /// Returns those that refine the `shorthand`, as `read` does for `consistency`.
+    pub(crate) fn refining(&self, shorthand: &Setting) -> Overrides {
+        let refines = |given: &&Override| shorthand.stands_for.contains(&given.setting.name);
+        self.0.iter().filter(refines).cloned().collect()
+    }
+
     /// Adds those of `others` that are not given here.
     pub(crate) fn or(&self, others: Overrides) -> Overrides {
         let missing = others.0.into_iter().filter(|other| !self.has(other.setting.name));

@@ -28,16 +28,17 @@ use crate::session::simulation::{Simulation, SimulationOptions};
 use crate::session::sweep::{self, MeasureFn};
 
 /// Runs `kvsim sweep` on the script of `options`, and prints the result, as CSV if `is_csv`. A
-/// saved result names the `command`.
+/// saved result names the `command`. `header` has the settings of the script's `# with:` line.
 pub(crate) fn run_sweep(
     mut sweep: Sweep,
     command: String,
+    header: &Overrides,
     options: &SessionOptions,
     is_csv: bool,
 ) -> Result<SessionStatus, ReplError> {
     let template = Template::read(options)?;
     sweep.bind_placeholders(&template.placeholders());
-    let configs = configs(&sweep, &options.simulation.given).map_err(CommandError::from)?;
+    let configs = configs(&sweep, &options.simulation.given, header).map_err(CommandError::from)?;
     template.check(&sweep, &configs)?;
     let save = options.save.as_deref();
     let target = save.map(|path| SaveTarget::for_findings(path, editor::confirm)).transpose()?;
@@ -77,8 +78,13 @@ pub(crate) fn run_sweep(
     Ok(if is_partial { SessionStatus::Interrupted } else { status })
 }
 
-/// Returns the configuration of each combination. A varied setting overrides a `given` one.
-fn configs(sweep: &Sweep, given: &Overrides) -> Result<Vec<ClusterConfig>, UsageError> {
+/// Returns the configuration of each combination: that of a plain run with its values as further
+/// `flags`.
+fn configs(
+    sweep: &Sweep,
+    flags: &Overrides,
+    header: &Overrides,
+) -> Result<Vec<ClusterConfig>, UsageError> {
     let mut configs = Vec::new();
     for values in sweep.combinations() {
         let mut changes = Vec::new();
@@ -88,7 +94,7 @@ fn configs(sweep: &Sweep, given: &Overrides) -> Result<Vec<ClusterConfig>, Usage
             changes.push(change.map_err(|it| invalid_value(name, value, &it.to_string()))?);
         }
 
-        let overrides = changes.into_iter().collect::<Overrides>().or(given.clone());
+        let overrides = flags.and(changes).or(header.clone());
         configs.push(overrides.apply(&settings::defaults()).map_err(|conflict| {
             let problem = format!("with {}: {}", sweep.describe(&values), conflict.describe("--"));
             invalid(problem, "change the flags or the values")
@@ -320,3 +326,44 @@ fn unknown_name(name: &str, placeholders: &[String]) -> UsageError {
 
 /// Each thread has a copy of the script.
 const MAX_SCRIPT_BYTES: usize = 16 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::slice;
+
+    use super::*;
+    use crate::command::settings::Override;
+
+    /// Compares with a plain run, in which the other setting is a flag or in the script's header.
+    #[test]
+    fn row_equals_a_plain_run_for_every_pair_of_settings() {
+        let mut samples: Vec<(&str, Override)> = Vec::new();
+        for setting in SETTINGS.iter().filter(|setting| setting.name != "seed") {
+            let values = setting.choices.iter().copied().chain(["6", "2", "5ms", "7ms"]);
+            let parsed = values.filter_map(|value| Some((value, setting.parse(value).ok()?)));
+            let count = samples.len();
+            samples.extend(parsed.take(3));
+            assert!(samples.len() >= count + 2, "{}", setting.name);
+        }
+        let capacity = settings::named("capacity").parse("500").unwrap();
+        let described = |config: &ClusterConfig| {
+            settings::flags(settings::difference(&settings::defaults(), config))
+        };
+
+        for (value, change) in &samples {
+            let varied = Varied::new(change.setting.name.to_owned(), vec![value.to_string()]);
+            let sweep = Sweep::new(vec![varied], None, None).unwrap();
+            for (_, other) in &samples {
+                let given = vec![capacity.clone(), other.clone()];
+                for (flags, header) in [(given.clone(), Vec::new()), (Vec::new(), given)] {
+                    let header = Overrides::from_iter(header);
+                    let all = Overrides::from_iter([&flags[..], slice::from_ref(change)].concat());
+                    let plain = all.or(header.clone()).apply(&settings::defaults()).ok();
+                    let row = configs(&sweep, &Overrides::from_iter(flags), &header).ok();
+                    let row = row.map(|configs| described(&configs[0]));
+                    assert_eq!(row, plain.as_ref().map(described), "{change:?} {other:?}");
+                }
+            }
+        }
+    }
+}

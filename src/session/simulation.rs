@@ -69,6 +69,8 @@ pub struct Simulation {
     recovered_members: Vec<Member>,
     /// The configuration from the flags alone, without a data directory's settings. For `reset`.
     fresh_config: ClusterConfig,
+    /// Those flags.
+    given: Overrides,
     directory: Option<DataDir>,
     interrupt: CtrlC,
     budget: Option<Budget>,
@@ -149,6 +151,7 @@ impl Simulation {
             initial_config,
             recovered_members,
             fresh_config,
+            given,
             directory,
             interrupt,
             budget: None,

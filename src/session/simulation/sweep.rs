@@ -75,7 +75,8 @@ impl Simulation {
         change: Override,
     ) -> Result<(ClusterConfig, Option<Override>), UsageError> {
         let start = &*self.player.start;
-        match change.apply(start) {
+        // As on a command line, `--read all` refines a varied `consistency`.
+        match self.given.refining(change.setting).and([change.clone()]).apply(start) {
             Ok(config) => Ok((config, None)),
             Err(Conflict::NoCapacity(_)) if self.cluster().config().capacity.is_some() => {
                 Ok((start.clone(), Some(change)))

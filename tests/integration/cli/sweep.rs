@@ -367,3 +367,17 @@ fn interrupt_prints_the_finished_runs() {
     let runs = objects(&output.stdout)[0]["runs"].clone();
     assert_eq!((runs.as_array().unwrap().len(), &runs[0]["part"]), (1, &"short".into()));
 }
+
+#[test]
+fn varied_consistency_leaves_the_read_flag() {
+    let script = "latency exp:0.1; clients --rate 500 --keys 5; advance 1s";
+    let stale = |runs: &[Value]| runs[0]["stale_reads"].as_u64().unwrap();
+    let flags = "--vary consistency one --measure stale_reads --seeds 1";
+    assert!(stale(&runs(flags, script)) > 0);
+    assert_eq!(stale(&runs(&format!("--read all {flags}"), script)), 0);
+
+    let at_prompt = format!("{script}; sweep consistency one --measure stale_reads --seeds 1");
+    let (answers, _) = json(&at_prompt, &["--read", "all"]);
+    let sweep = answers.iter().find_map(|answer| answer["runs"].as_array()).unwrap();
+    assert_eq!(stale(sweep), 0);
+}
