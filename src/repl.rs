@@ -69,6 +69,7 @@ pub use self::status::{ReplError, SessionStatus};
 pub(crate) use self::sweep::run_sweep;
 pub(crate) use self::ui::run_ui;
 use crate::command::grammar::{ConsoleCommand, NestedCommand};
+use crate::command::render::json;
 use crate::command::{Command, CommandError, Response};
 use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_line, parse_typed};
@@ -133,13 +134,7 @@ impl Repl {
                 return Ok(self.console.abandon_at(driver.line(), failed));
             }
 
-            let mut flow = match self.route(input, driver) {
-                Ok(flow) => flow,
-                Err(error) => self.console.fail(Some("lesson"), error, driver)?,
-            };
-            if let Err(error) = self.follow_lesson() {
-                flow = self.console.fail(Some("lesson"), error, driver)?;
-            }
+            let flow = self.run_statement(input, driver)?;
             if flow != Flow::Continue {
                 return Ok(flow);
             }
@@ -149,6 +144,45 @@ impl Repl {
             lesson.show_progress(&mut self.console)?;
         }
         Ok(Flow::Continue)
+    }
+
+    /// Runs one statement, and follows the lesson. In JSON, exactly one object answers it.
+    fn run_statement(&mut self, input: Input, driver: &mut dyn Driver) -> io::Result<Flow> {
+        let Printer { format, is_unsolicited, solicited, .. } = self.console.output;
+        let awaits_object = format == OutputFormat::Json && !is_unsolicited;
+        // A word of a lesson, such as `next`, is no command.
+        let name = input.parsed.as_ref().map_or("lesson", |parsed| parsed.spec.name);
+
+        let mut flow = match self.route(input, driver) {
+            Ok(flow) => flow,
+            Err(error) => self.fail_in_lesson(error, solicited, driver)?,
+        };
+        if let Err(error) = self.follow_lesson() {
+            flow = self.fail_in_lesson(error, solicited, driver)?;
+        }
+
+        // Commands such as `source` print only the objects of other commands.
+        if awaits_object && self.console.output.solicited == solicited {
+            let has_ended = matches!(flow, Flow::Continue | Flow::Exit);
+            self.console.output.write_object(&json::acknowledgement(name, has_ended))?;
+        }
+        Ok(flow)
+    }
+
+    /// Prints an error of the lesson. It answers the statement, unless an object has done so since
+    /// the printer had counted `solicited`.
+    fn fail_in_lesson(
+        &mut self,
+        error: CommandError,
+        solicited: u64,
+        driver: &mut dyn Driver,
+    ) -> io::Result<Flow> {
+        let output = &mut self.console.output;
+        let was_unsolicited = output.is_unsolicited;
+        output.is_unsolicited |= output.solicited != solicited;
+        let flow = self.console.fail(Some("lesson"), error, driver);
+        self.console.output.is_unsolicited = was_unsolicited;
+        flow
     }
 
     /// Runs one statement: as a word for the open lesson (such as `hint`), as a nested command, or

@@ -97,7 +97,9 @@ fn compare_engines(
             Ok(started) => started,
             Err(ReplError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
                 left_out.push((name, error.diagnostic().message));
-                options.printer().failure(None, &error.into(), None);
+                options
+                    .printer()
+                    .unsolicited(|output| output.failure(None, &error.into(), None))?;
                 status = SessionStatus::Failed;
                 continue;
             }

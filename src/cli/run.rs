@@ -186,11 +186,20 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     match benchmark::run(settings, repl::stdout_style(), &stop, &mut out, &mut io::stderr()) {
         Ok(succeeded) => SessionStatus::from_success(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
-            let object = json::failure(Some("benchmark"), &error.diagnostic(), None);
-            let _ = io::stderr().write_all(&object);
+            let diagnostic = error.diagnostic();
+            print_object(&json::failure(Some("benchmark"), &diagnostic, None), diagnostic.code);
             SessionStatus::Failed
         }
         Err(error) => print_error(&error.into(), OutputFormat::Text),
+    }
+}
+
+/// Prints the object of an error that ends the program. Like any other, it goes to standard output,
+/// unless the arguments are wrong or that stream is broken.
+fn print_object(line: &[u8], code: Option<ErrorCode>) {
+    let mut stdout = io::stdout();
+    if is_in_arguments(code) || stdout.write_all(line).and_then(|()| stdout.flush()).is_err() {
+        let _ = io::stderr().write_all(line);
     }
 }
 
@@ -202,7 +211,7 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
 
     let diagnostic = diagnose(error);
     if format == OutputFormat::Json && error.is::<ReplError>() {
-        let _ = io::stderr().write_all(&json::failure(None, &diagnostic, None));
+        print_object(&json::unsolicited(&json::failure(None, &diagnostic, None)), diagnostic.code);
     } else {
         eprint_line(&headline(&diagnostic, io::stderr().is_terminal()));
         if let Some(hint) = &diagnostic.hint {
@@ -210,10 +219,15 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
         }
     }
 
-    match diagnostic.code {
-        Some(ErrorCode::SettingConflict | ErrorCode::Usage) => SessionStatus::WrongArguments,
-        _ => SessionStatus::Failed,
+    if is_in_arguments(diagnostic.code) {
+        SessionStatus::WrongArguments
+    } else {
+        SessionStatus::Failed
     }
+}
+
+fn is_in_arguments(code: Option<ErrorCode>) -> bool {
+    matches!(code, Some(ErrorCode::SettingConflict | ErrorCode::Usage))
 }
 
 /// Describes the error of any subcommand.

@@ -57,7 +57,7 @@ pub trait Driver {
         name: Option<&str>,
         result: &CommandResult,
     ) -> io::Result<()> {
-        self.show(output, name, result)
+        output.unsolicited(|output| self.show(output, name, result))
     }
 
     /// Shows a note from the session.

@@ -36,7 +36,7 @@ pub enum OutputFormat {
 }
 
 /// The output of a session. The response stream, `answers`, gets the results of commands. The notes
-/// stream gets errors and remarks, such as the banner and tips.
+/// stream gets remarks, such as the banner and tips, and in text also the errors.
 pub struct Printer {
     pub(super) format: OutputFormat,
     /// The clock of the cluster whose responses are printed.
@@ -58,6 +58,10 @@ pub struct Printer {
     pub(crate) interrupt: CtrlC,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
+    /// True while the objects that are printed answer none of the user's own commands.
+    pub(super) is_unsolicited: bool,
+    /// The number of the other objects so far.
+    pub(super) solicited: u64,
 }
 
 /// The pending output of both streams, in its order, because they may share a destination.
@@ -113,6 +117,8 @@ impl Printer {
             spinner: None,
             interrupt: CtrlC::default(),
             tips: BTreeSet::new(),
+            is_unsolicited: false,
+            solicited: 0,
         }
     }
 
@@ -198,18 +204,31 @@ impl Printer {
             return Ok(());
         }
 
-        let bytes = match self.format {
-            OutputFormat::Text => text::render_with(response, self.style(), self.time_base),
-            OutputFormat::Json => json::render(command, response, self.time_base),
-        };
-        self.write_answer(&bytes)?;
-
-        if self.format == OutputFormat::Json {
-            for note in response.notes() {
-                self.note(note);
-            }
+        if self.format == OutputFormat::Text {
+            return self.write_answer(&text::render_with(response, self.style(), self.time_base));
+        }
+        self.write_object(&json::render(command, response, self.time_base))?;
+        for note in response.notes() {
+            self.note(note);
         }
         Ok(())
+    }
+
+    /// Prints something that answers none of the user's own commands.
+    pub(crate) fn unsolicited<T>(&mut self, print: impl FnOnce(&mut Printer) -> T) -> T {
+        let was_unsolicited = mem::replace(&mut self.is_unsolicited, true);
+        let result = print(self);
+        self.is_unsolicited = was_unsolicited;
+        result
+    }
+
+    /// Writes a line of JSON to the response stream.
+    pub(super) fn write_object(&mut self, line: &[u8]) -> io::Result<()> {
+        if self.is_unsolicited {
+            return self.write_answer(&json::unsolicited(line));
+        }
+        self.solicited += 1;
+        self.write_answer(line)
     }
 
     /// Prints a command's response, or its error with the line number.
@@ -220,10 +239,9 @@ impl Printer {
         line: Option<u64>,
     ) -> io::Result<()> {
         match result {
-            Ok(response) => self.answer(name.unwrap_or_default(), response)?,
+            Ok(response) => self.answer(name.unwrap_or_default(), response),
             Err(error) => self.failure(name, error, line),
         }
-        Ok(())
     }
 
     /// Writes the `lines` of `dump -`, in parts that end with a line.
@@ -279,7 +297,9 @@ impl Printer {
 
         match self.format {
             OutputFormat::Text => writeln!(self.answers, "== {engine}"),
-            OutputFormat::Json => self.answers.write_all(&json::line(&Heading { engine })),
+            OutputFormat::Json => {
+                self.unsolicited(|output| output.write_object(&json::line(&Heading { engine })))
+            }
         }
     }
 
@@ -292,15 +312,24 @@ impl Printer {
         text::render_with(response, with_current_width(self.note_style), self.time_base)
     }
 
-    /// Prints an error to the notes stream.
+    /// Prints the error of a command. In JSON, a program may be waiting for it as the response.
     pub(crate) fn failure(
         &mut self,
         command: Option<&str>,
         error: &CommandError,
         line: Option<u64>,
-    ) {
+    ) -> io::Result<()> {
         self.end_progress();
-        self.write_note(&self.render_error(command, error, line, self.note_style));
+        if self.format == OutputFormat::Json {
+            return self.write_object(&json::error(command, error, line));
+        }
+        self.write_note(&text::error(error, line, with_current_width(self.note_style)));
+        Ok(())
+    }
+
+    /// Prints an error to the notes stream, as text even if the format is JSON.
+    pub(super) fn failure_as_note(&mut self, error: &CommandError) {
+        self.write_note(&text::error(error, None, with_current_width(self.note_style)));
     }
 
     /// Prints an error to the response stream, for a command that a lesson expects to fail.
@@ -309,21 +338,11 @@ impl Printer {
         command: Option<&str>,
         error: &CommandError,
     ) -> io::Result<()> {
-        self.flush()?;
-        self.answers.write_all(&self.render_error(command, error, None, self.answer_style))
-    }
-
-    fn render_error(
-        &self,
-        name: Option<&str>,
-        error: &CommandError,
-        line: Option<u64>,
-        style: TextStyle,
-    ) -> Vec<u8> {
-        match self.format {
-            OutputFormat::Text => text::error(error, line, with_current_width(style)),
-            OutputFormat::Json => json::error(name, error, line),
+        if self.format == OutputFormat::Json {
+            return self.failure(command, error, None);
         }
+        self.flush()?;
+        self.answers.write_all(&text::error(error, None, self.style()))
     }
 
     /// Draws a progress bar on standard error, if that is a terminal. If the format is JSON, `load`

@@ -126,7 +126,9 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
     }
 
     repl.sourcing.push(path);
+    let was_unsolicited = mem::replace(&mut repl.console.output.is_unsolicited, true);
     let flow = run(repl, script, outer);
+    repl.console.output.is_unsolicited = was_unsolicited;
     repl.sourcing.pop();
     match flow {
         Ok(Flow::Exit) => Ok(Flow::Continue),

@@ -70,7 +70,7 @@ impl Driver for Shell {
         {
             self.piped = Box::new(Cursor::new(bytes));
             for error in failed_reads(response) {
-                output.failure(name, &error, None);
+                output.failure_as_note(&error);
             }
             for note in response.notes() {
                 output.note(note);
@@ -96,12 +96,12 @@ impl Driver for Shell {
     fn show_unrelated(
         &mut self,
         output: &mut Printer,
-        name: Option<&str>,
+        _: Option<&str>,
         result: &CommandResult,
     ) -> io::Result<()> {
         match result {
             Ok(response) => output.answer_as_note(response),
-            Err(error) => output.failure(name, error, None),
+            Err(error) => output.failure_as_note(error),
         }
         Ok(())
     }

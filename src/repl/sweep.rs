@@ -54,7 +54,7 @@ pub(crate) fn run_sweep(
     output.end_progress();
     let runs = match runs {
         Err(error) if interrupt.is_set() => {
-            output.failure(Some("sweep"), &error, None);
+            output.failure(Some("sweep"), &error, None)?;
             return Ok(SessionStatus::Interrupted);
         }
         runs => runs?,

@@ -75,10 +75,18 @@ pub(crate) fn run(commands: &str, flags: &[&str]) -> Output {
     kvsim(&std::env::temp_dir()).args(["-c", commands]).args(flags).output().expect("the program")
 }
 
-/// Its objects on standard output and on standard error (lines that are no object left out).
+/// Its answers and its errors, as objects.
 pub(crate) fn json(commands: &str, flags: &[&str]) -> (Vec<Value>, Vec<Value>) {
     let output = run(commands, &[flags, &["--format", "json"]].concat());
-    (objects(&output.stdout), objects(&output.stderr))
+    answers_and_errors(&output)
+}
+
+/// Sorts the objects of a run. Those on standard error count as errors, after the others.
+pub(crate) fn answers_and_errors(output: &Output) -> (Vec<Value>, Vec<Value>) {
+    // The answer of `explain` has the message of its operation's error.
+    let is_answer = |object: &Value| object["message"].is_null() || object["operation"].is_string();
+    let (answers, errors) = objects(&output.stdout).into_iter().partition::<Vec<_>, _>(is_answer);
+    (answers, [errors, objects(&output.stderr)].concat())
 }
 
 /// The objects among the lines of a stream.

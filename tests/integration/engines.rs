@@ -413,7 +413,8 @@ impl Run {
 
     fn from_command(command: &mut assert_cmd::Command) -> Run {
         let output = command.args(["--format", "json"]).output().unwrap();
-        Run { answers: cli::objects(&output.stdout), errors: cli::objects(&output.stderr) }
+        let (answers, errors) = cli::answers_and_errors(&output);
+        Run { answers, errors }
     }
 
     /// Returns a field of each answer to a command.

@@ -84,6 +84,17 @@ pub(crate) fn failure(
     line(&Line { command, ok: false, fields: error, line: line_number })
 }
 
+/// Returns the line for a command that has no response of its own, such as `source`.
+pub(crate) fn acknowledgement(command: &str, ok: bool) -> Vec<u8> {
+    line(&Line { command: Some(command), ok, fields: (), line: None })
+}
+
+/// Marks the `line` of an object that answers no command, so that a program can count the others.
+pub(crate) fn unsolicited(line: &[u8]) -> Vec<u8> {
+    let fields = line.strip_suffix(b"}\n").expect("the line is an object");
+    [fields, br#","unsolicited":true}"#, b"\n"].concat()
+}
+
 /// Serializes `value` as one line that is safe for terminals, with its line end.
 pub fn line(value: &impl Serialize) -> Vec<u8> {
     let json = serde_json::to_string(value).expect("all map keys are strings");

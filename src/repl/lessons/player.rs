@@ -892,8 +892,8 @@ impl Driver for Teacher {
             {
                 Ok(())
             }
-            Ok(_) => output.result(name, result, None),
-            Err(error) => output.expected_failure(name, error),
+            Ok(_) => output.unsolicited(|output| output.result(name, result, None)),
+            Err(error) => output.unsolicited(|output| output.expected_failure(name, error)),
         }
     }
 

@@ -14,7 +14,7 @@ pub(super) fn print(paragraph: &str, console: &mut Console) -> io::Result<()> {
 /// Prints a title or a conclusion.
 pub(super) fn emphasise(paragraph: &str, console: &mut Console) -> io::Result<()> {
     let lines = fold(paragraph, width(console), 0);
-    console.output.answer("lesson", &Response::Emphasised(lines))
+    console.output.unsolicited(|output| output.answer("lesson", &Response::Emphasised(lines)))
 }
 
 /// Prints a paragraph, and indents its lines after the first.
@@ -24,7 +24,7 @@ pub(super) fn print_indented(
     console: &mut Console,
 ) -> io::Result<()> {
     let lines = fold(paragraph, width(console), indent);
-    console.output.answer("lesson", &Response::Demonstrated(lines))
+    console.output.unsolicited(|output| output.answer("lesson", &Response::Demonstrated(lines)))
 }
 
 pub(super) fn width(console: &Console) -> usize {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cli::{kvsim, objects};
+use crate::cli::{answers_and_errors, kvsim};
 
 /// Enough for a key on every set of replicas. `dump` refuses an unreadable range even if it is
 /// empty, because it cannot know that.
@@ -132,7 +132,7 @@ fn run_after(flags: &str, faults: &str, steps: &[String]) -> Vec<Vec<Value>> {
     let folder = tempdir().unwrap();
     let mut program = kvsim(folder.path());
     program.args(flags.split(' ')).args(["--ephemeral", "--format", "json"]).write_stdin(commands);
-    let replies = objects(&program.output().unwrap().stdout);
+    let (replies, _) = answers_and_errors(&program.output().unwrap());
 
     let by_step = replies.split(|reply| reply["command"] == "clock").skip(1);
     let by_step: Vec<_> = by_step.map(<[Value]>::to_vec).collect();

@@ -306,8 +306,8 @@ fn missing_tmpdir_exits_1() {
     assert!(said.starts_with("error[KV-E402]"), "{said}");
 
     let output = run(&["write", "--format", "json"]);
-    assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
-    let errors = crate::cli::objects(&output.stderr);
+    assert_eq!(output.status.code(), Some(1));
+    let errors = crate::cli::objects(&output.stdout);
     assert_eq!((&errors[0]["command"], &errors[0]["ok"]), (&json!("benchmark"), &json!(false)));
 
     // What needs no files runs without.

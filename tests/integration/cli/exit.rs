@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use kvsim::command::grammar::SPECS;
 use kvsim_core::types::rng::Rng;
 
-use crate::cli::{self, json, kvsim, objects, parsed, run, text};
+use crate::cli::{self, answers_and_errors, json, kvsim, objects, parsed, run, text};
 
 fn temporary() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory")
@@ -135,7 +135,7 @@ fn script_continues_after_error_unless_bail() {
     assert_eq!(objects.last().expect("an answer")["count"], 2);
     let output = run(commands, &["--bail", "--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(cli::objects(&output.stdout).len(), 1, "only the first put");
+    assert_eq!(cli::objects(&output.stdout).len(), 2, "only the first put, and the error");
 }
 
 /// Results go to standard output without colour or escaping. The banner goes to standard error.
@@ -215,8 +215,8 @@ fn huge_line_is_refused() {
         .output()
         .expect("the program");
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(objects(&output.stderr)[0]["code"], "KV-E401");
-    assert_eq!(objects(&output.stdout)[0]["count"], 0);
+    assert_eq!(objects(&output.stdout)[0]["code"], "KV-E401");
+    assert_eq!(objects(&output.stdout)[1]["count"], 0);
 }
 
 #[test]
@@ -310,14 +310,13 @@ fn bad_input_changes_nothing() {
 
         let shown = &line[..line.len().min(60)];
         assert_eq!(output.status.code(), Some(1), "{shown}");
-        let errors = objects(&output.stderr);
+        let (answers, errors) = answers_and_errors(&output);
         assert_eq!(
             (errors.len(), &errors[0]["code"], &errors[0]["line"]),
             (1, &code.into(), &3.into()),
             "{shown}"
         );
 
-        let answers = objects(&output.stdout);
         assert_eq!(
             (&answers[1]["keys"], &answers[1]["copies"]),
             (&answers[2]["keys"], &answers[2]["copies"]),
@@ -356,10 +355,10 @@ fn requests_fail_without_nodes_or_quorum() {
 fn view_of_dead_node_is_rejected() {
     let output = run("kill node2; members --as node2; members; leader", &["--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
-    let codes: Vec<_> =
-        objects(&output.stderr).into_iter().map(|error| error["code"].clone()).collect();
+    let (answers, errors) = answers_and_errors(&output);
+    let codes: Vec<_> = errors.into_iter().map(|error| error["code"].clone()).collect();
     assert_eq!(codes, ["KV-E136"]);
-    assert_eq!(objects(&output.stdout).len(), 3, "the others are asked");
+    assert_eq!(answers.len(), 3, "the others are asked");
 }
 
 #[test]
@@ -393,7 +392,8 @@ fn dump_and_load_round_trip() {
             .args(["-c", commands, "--format", "json"])
             .output()
             .expect("the program");
-        (output.status.code(), objects(&output.stdout), objects(&output.stderr))
+        let (answers, errors) = answers_and_errors(&output);
+        (output.status.code(), answers, errors)
     };
 
     let (code, answers, _) = on(r#"put a 1; put "b c" " x\ty\r"; put d ""; dump d.tsv"#);

@@ -428,14 +428,14 @@ fn missing_latency_file_is_one_error() {
 }
 
 #[test]
-fn failed_load_prints_no_answer() {
+fn failed_load_prints_only_its_error() {
     let folder = tempfile::tempdir().unwrap();
     let lines: String = (0..1_200).map(|number| format!("k{number}\tv\n")).collect();
     fs::write(folder.path().join("rows.tsv"), lines + "no tab\n").unwrap();
     let output =
         kvsim(folder.path()).args(["--format", "json", "-c", "load rows.tsv"]).output().unwrap();
-    assert!(output.stdout.is_empty(), "{output:?}");
-    assert!(text(&output.stderr).contains("nothing was loaded"), "{output:?}");
+    let stdout = text(&output.stdout);
+    assert!(stdout.lines().count() == 1 && stdout.contains("nothing was loaded"), "{output:?}");
 }
 
 #[test]

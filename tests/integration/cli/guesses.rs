@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::cli::{kvsim, objects, run, text};
+use crate::cli::{answers_and_errors, kvsim, run, text};
 
-/// Types `lines` at the prompt. Returns the objects on standard output and on standard error.
+/// Types `lines` at the prompt. Returns the answers and the errors.
 fn typed(lines: &[&str]) -> (Vec<Value>, Vec<Value>) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let output = kvsim(directory.path())
@@ -13,7 +13,7 @@ fn typed(lines: &[&str]) -> (Vec<Value>, Vec<Value>) {
         .write_stdin(lines.join("\n") + "\n")
         .output()
         .expect("the program");
-    (objects(&output.stdout), objects(&output.stderr))
+    answers_and_errors(&output)
 }
 
 /// Returns true if a put succeeds after `lines`.

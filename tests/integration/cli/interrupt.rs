@@ -34,7 +34,7 @@ fn interrupted_script_reports_its_clients() {
         output.next().expect("the start of the clients").expect("text");
 
         assert_eq!(interrupt(child).0, Some(SIGINT));
-        let report = output.next().expect("a report").expect("text");
+        let report = output.last().expect("a report").expect("text");
         assert_eq!(parsed(&report)["done"], true);
     }
 }
@@ -51,11 +51,12 @@ fn interrupted_load_keeps_acknowledged_lines() {
     let notes = BufReader::with_capacity(1, child.stderr.as_mut().expect("its notes"));
     let report =
         notes.lines().map_while(Result::ok).find(|line| line.starts_with('{')).expect("a report");
+    let mut answers = BufReader::new(child.stdout.take().expect("its output")).lines();
     let (signal, said) = interrupt(child);
     assert_eq!(signal, Some(SIGINT), "{said}");
     assert!(said.ends_with("The data is saved in d.\n"), "{said}");
 
-    let stopped = said.lines().rfind(|line| line.starts_with('{')).map(parsed).expect("an error");
+    let stopped = parsed(&answers.next().expect("an error").expect("text"));
     let message = stopped["message"].as_str().expect("a message");
     let keys: u64 = message
         .strip_prefix("`load` stopped after line ")

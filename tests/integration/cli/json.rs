@@ -1,5 +1,9 @@
 //! JSON output: each command's object has exactly the documented fields.
 
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
+
 use crate::cli::{self, fields, json, run, text};
 use serde_json::{Value, json as value};
 
@@ -240,11 +244,11 @@ fn load_reports_progress_every_500_keys() {
 }
 
 #[test]
-fn errors_are_json_on_stderr() {
+fn errors_are_json_on_stdout() {
     let output = run("put a 1\n\nput a; pt; put \"x", &["--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(cli::objects(&output.stdout).len(), 1);
-    let errors = cli::objects(&output.stderr);
+    assert_eq!(cli::objects(&output.stderr).len(), 0);
+    let errors = &cli::objects(&output.stdout)[1..];
     assert_eq!(errors.len(), 1, "a line with an open quote runs nothing");
     assert_fields(&errors[0], "command ok code message line");
     assert_eq!((&errors[0]["command"], &errors[0]["line"]), (&Value::Null, &value!(3)));
@@ -264,4 +268,58 @@ fn errors_are_json_on_stderr() {
 fn argument_error_leaves_stdout_empty() {
     let output = run("count", &["--format", "json", "--vnodes", "0"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(2), ""));
+}
+
+/// The driver waits for each answer before it writes on. It would hang if one were missing.
+#[test]
+fn program_can_drive_a_session_line_by_line() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("two.kvsim"), "put b 1\nputt\n").unwrap();
+    let mut kvsim = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+        .args(["--interactive", "--data-dir", "data", "--format", "json"])
+        .current_dir(&folder)
+        .env(cli::STATE_HOME, folder.path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut input = kvsim.stdin.take().unwrap();
+    let lines = BufReader::new(kvsim.stdout.take().unwrap()).lines();
+    let mut objects = lines.map(|line| cli::parsed(&line.unwrap()));
+
+    let mut unsolicited = Vec::new();
+    for (line, command, code) in [
+        ("put a x", Some("put"), None),
+        ("putt a", Some("putt"), Some("KV-E401")),
+        ("put \"a", None, Some("KV-E401")),
+        ("incr a", Some("incr"), Some("KV-E137")),
+        ("kill node9", Some("kill"), Some("KV-E133")),
+        ("load missing.tsv", Some("load"), Some("KV-E402")),
+        ("source two.kvsim", Some("source"), None),
+        ("source missing.kvsim", Some("source"), Some("KV-E402")),
+        ("clients --keys 5 --for 100ms", Some("clients"), None),
+        ("advance 1s", Some("advance"), None),
+        ("lesson 99", Some("lesson"), Some("KV-E401")),
+        ("lesson 1", Some("lesson"), None),
+        ("b", Some("lesson"), None),
+        ("leave", Some("lesson"), None),
+        ("kill node1 node2", Some("kill"), None),
+        ("put a 2", Some("put"), Some("KV-E202")),
+        ("exit", Some("exit"), None),
+    ] {
+        writeln!(input, "{line}").unwrap();
+        let answer = loop {
+            let object = objects.next().unwrap();
+            if object["unsolicited"] != true {
+                break object;
+            }
+            unsolicited.push(object);
+        };
+        let head = (answer["command"].as_str(), answer["ok"].as_bool(), answer["code"].as_str());
+        assert_eq!(head, (command, Some(code.is_none()), code), "{line}");
+    }
+    assert!(objects.all(|object| object["unsolicited"] == true));
+    assert!(unsolicited.iter().any(|it| it["command"] == "clients" && it["done"] == true));
+    assert!(kvsim.wait().unwrap().success());
 }

@@ -88,7 +88,7 @@ fn no_key_expires_while_the_clock_cannot_be_saved() {
     ] {
         let (output, said) = without_saving_the_clock(before, commands);
         assert!(!output.contains(r#""command":"get""#), "{commands}: {output}");
-        assert!(said.contains("cannot sync the data directory (_CLOCK"), "{commands}: {said}");
+        assert!(output.contains("cannot sync the data directory (_CLOCK"), "{commands}: {said}");
     }
 }
 

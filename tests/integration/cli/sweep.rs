@@ -86,7 +86,7 @@ fn session_sweep_starts_from_its_directory() {
     );
     let runs = &objects(&output.stdout)[2]["runs"];
     assert_eq!([&runs[0]["hit_rate_percent"], &runs[1]["hit_rate_percent"]], [0, 50]);
-    assert!(text(&output.stderr).contains("comes from an earlier session"), "{output:?}");
+    assert!(text(&output.stdout).contains("comes from an earlier session"), "{output:?}");
 
     let output =
         session("kill node3; advance 9s; sweep phi 4 8 --measure suspicion_time --seeds 1");

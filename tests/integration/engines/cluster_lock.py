@@ -13,7 +13,10 @@ with subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, 
 
     def prompt(command):
         print(command, file=kvsim.stdin, flush=True)
-        return json.loads(kvsim.stdout.readline())
+        objects = map(json.loads, kvsim.stdout)
+        answer = next(it for it in objects if not it.get("unsolicited"))
+        assert answer["ok"], answer
+        return answer
 
     nodes = prompt("nodes")["nodes"]
     host, port = nodes[0]["address"].split(":")

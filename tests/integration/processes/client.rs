@@ -115,7 +115,7 @@ fn live_metrics_include_latencies() {
     let mut world = World::new();
     let nodes = world.cluster(1);
     let answers = json(&nodes, "put a x; put b x; incr a; get a; metrics", &[]);
-    let latencies = &answers[3]["nodes"][0]["latencies"];
+    let latencies = &answers[4]["nodes"][0]["latencies"];
     assert_eq!([&latencies[0]["name"], &latencies[1]["name"]], ["put", "get"]);
     assert_eq!([&latencies[0]["ok"], &latencies[0]["failed"], &latencies[1]["ok"]], [2, 1, 1]);
     assert!(latencies[0]["p50_us"].as_u64().unwrap() > 0, "{latencies}");
@@ -150,7 +150,7 @@ fn failed_step_spoils_live_transaction() {
             &format!("put word x; begin; put a 1; {step}; commit; exists a"),
             &["--format", "json"],
         );
-        let errors = cli::objects(&output.stderr);
+        let (_, errors) = cli::answers_and_errors(&output);
         assert!(bank::is_spoiled_commit(errors.last().unwrap(), code), "{errors:?}");
         assert_eq!(world::get(nodes[0], "a"), None);
     }
@@ -327,8 +327,12 @@ fn simulator_only_commands_suggest_alternatives() {
     assert_eq!(output.status.code(), Some(1));
 
     let output = run(&nodes, "frobnicate; put a 1", &["--bail", "--format", "json"]);
-    assert_eq!((cli::text(&output.stdout).as_str(), output.status.code()), ("", Some(1)));
-    assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E401");
+    let objects = cli::objects(&output.stdout);
+    assert_eq!((objects.len(), output.status.code()), (1, Some(1)));
+    assert_eq!(objects[0]["code"], "KV-E401");
+
+    let refusal = cli::text(&run(&nodes, "partition node1", &[]).stderr);
+    assert!(refusal.contains("`kvsim --engine kvsim`"), "{refusal}");
 }
 
 /// The rules for guests do not apply: `fill` has no prefix, `load` overwrites, and `clear` works.
@@ -384,7 +388,7 @@ fn error_lists_unreachable_peers() {
     assert!(nobody.iter().all(|node| said.contains(&node.address())), "{said}");
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
     let output = run(&nobody, "get a", &["--format", "json"]);
-    assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E145");
+    assert_eq!(cli::objects(&output.stdout)[0]["code"], "KV-E145");
 }
 
 #[test]
