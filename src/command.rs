@@ -22,6 +22,7 @@
 pub(crate) mod availability;
 mod backend;
 pub(crate) mod bulk;
+pub(crate) mod caveats;
 pub(crate) mod decoding;
 pub(crate) mod directive;
 pub(crate) mod error;

@@ -86,8 +86,16 @@ pub struct Plot {
     pub curves: Vec<(String, Vec<(f64, f64)>)>,
     /// The ranges around points of the curves.
     pub error_bars: Vec<ErrorBar>,
-    /// Shaded spans of the horizontal axis, each with its start, its end and its label.
-    pub bands: Vec<(f64, f64, String)>,
+    /// Each takes a row above the curves.
+    pub bands: Vec<Band>,
+}
+
+/// Shaded spans of the horizontal axis that share a label.
+#[derive(Clone, Debug)]
+pub struct Band {
+    /// The start and the end of each, from left to right.
+    pub spans: Vec<(f64, f64)>,
+    pub label: String,
 }
 
 /// The uncertainty of a point of a curve.

@@ -56,9 +56,10 @@ const ABOUT_ENGINES: &str = "An ID can be a role: `@leader`, `@primary:KEY`, `@r
                              `@last`. kvsim breaks and resizes only a cluster that it started. For \
                              more, run `kvsim guide engines` in your shell.";
 /// The headings of `help measures`, each with the roles of its measures.
-const MEASURE_GROUPS: [(&str, &[Role]); 3] = [
+const MEASURE_GROUPS: [(&str, &[Role]); 4] = [
     ("Outcomes", &[Role::Outcome, Role::Detail]),
     ("Anomalies", &[Role::Anomaly]),
+    ("Only with `--measure`", &[Role::OnRequest]),
     ("For the goals of lessons", &[Role::Goal]),
 ];
 const ABOUT_MEASURES: &str = "In a sweep, the clients' measures describe the whole run of the \

@@ -87,6 +87,8 @@ pub enum Role {
     Outcome,
     /// It is an outcome too, but explains or refines the others.
     Detail,
+    /// It differs in most sweeps, so they show it only if the user names it.
+    OnRequest,
     /// It repeats what the script did, so only the goal of a lesson needs it.
     Goal,
 }
@@ -113,11 +115,6 @@ impl<'a> Reading<'a> {
 
     fn new(cluster: &'a Cluster, clients: Option<Measurement>) -> Reading<'a> {
         Reading { cluster, clients, metrics: OnceCell::new(), availability: OnceCell::new() }
-    }
-
-    /// Returns true if `hit_rate` describes caches that were still filling.
-    pub fn has_filling_caches(&self) -> bool {
-        self.reads().is_some_and(|reads| reads.cache.were_filling())
     }
 
     fn sample(&self) -> Option<ClientsSample> {

@@ -3,6 +3,7 @@
 mod activity;
 mod axis;
 mod balance;
+mod bands;
 mod clients;
 mod each_node;
 mod explain;
@@ -31,7 +32,7 @@ pub(crate) mod watch;
 mod writer;
 
 pub(crate) use axis::PlotLayout;
-pub(crate) use clients::{clients_sample, clients_with_plots, frequent_error};
+pub(crate) use clients::{clients_picture, clients_sample, clients_with_plots, frequent_error};
 pub use explain::diagram;
 pub(crate) use explain::{is_same_loss, participants};
 pub(crate) use findings::Column;

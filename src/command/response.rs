@@ -15,6 +15,7 @@ use kvsim_sim::api::{
 use kvsim_sim::history::Verdict;
 use serde::Serialize;
 
+use super::caveats::Caveats;
 use super::index::HelpSubject;
 use super::measures::Measure;
 use super::settings::{Setting, SettingReport, SettingValue};
@@ -559,7 +560,6 @@ impl Response {
             Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => {
                 &report.notes
             }
-            Response::Planned(steps) => &steps[0].change.notes,
             Response::Admin(AdminResult::Restarted(report)) => &report.notes,
             Response::Admin(AdminResult::Reappointed { notes, .. }) => notes,
             Response::Faulted(report) => &report.notes,
@@ -625,7 +625,7 @@ impl ReplayReport {
 }
 
 /// The numbers by which `config` compares two clusters, besides the measures.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct ClusterSummary {
     /// The number of nodes now. The JSON field `nodes` is the setting: their number at the start.
     #[serde(rename = "members")]
@@ -634,12 +634,12 @@ pub struct ClusterSummary {
     pub largest_share: f64,
     /// The number of keys on the nodes that are up.
     pub keys: u64,
-    /// The number of the clients' requests that the measures include.
-    #[serde(skip)]
-    pub ended: u64,
-    /// The number of those that they leave out, because they have not ended.
+    /// The number of the clients' requests that have not ended, which the measures leave out.
     #[serde(skip)]
     pub waiting: u64,
+    /// Those that touch the measures.
+    #[serde(skip)]
+    pub caveats: Caveats,
 }
 
 /// The values of a measure on the old cluster and on the new one.

@@ -7,6 +7,7 @@
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::ClusterConfig;
 
+use super::caveats::Caveats;
 use super::findings::MAX_CURVES;
 use super::measures::{self, MEASURES, Measure};
 use super::settings::{self, Change, Override, Setting};
@@ -35,6 +36,11 @@ impl Varied {
     pub fn new(name: String, values: Vec<String>) -> Varied {
         Varied { setting: settings::find(&name), name, values }
     }
+
+    /// Describes one of the values: `read 1`.
+    pub fn describe(&self, value: &str) -> String {
+        format!("{} {}", self.name, escape::abbreviated(value.as_bytes()))
+    }
 }
 
 /// The results of a sweep.
@@ -57,14 +63,7 @@ pub struct Run {
     pub seed: u64,
     /// The value of each of [`Sweep::measures`], if the run had data for it.
     pub results: Vec<Option<f64>>,
-    /// True if it had more nodes than replicas, so that the ring decided where the keys are.
-    pub depends_on_ring: bool,
-    /// True if its clients ended in their warm-up, or as soon as they had started.
-    pub has_unmeasured_clients: bool,
-    /// True if it ended while a node was down after a power loss.
-    pub has_uncounted_losses: bool,
-    /// True if most of its cache misses went into caches that were not full yet.
-    pub has_filling_caches: bool,
+    pub caveats: Caveats,
 }
 
 impl Sweep {
@@ -130,9 +129,7 @@ impl Sweep {
 
     /// Describes a combination: `read 1, write 2`.
     pub fn describe(&self, values: &[&str]) -> String {
-        let pairs = self.varied.iter().zip(values).map(|(Varied { name, .. }, value)| {
-            format!("{name} {}", escape::abbreviated(value.as_bytes()))
-        });
+        let pairs = self.varied.iter().zip(values).map(|(varied, value)| varied.describe(value));
         pairs.collect::<Vec<_>>().join(", ")
     }
 

@@ -284,9 +284,7 @@ impl BackgroundClients {
         }
         let mut report = workload.report(*ended);
         report.stopped_by = self.shared.stopped_by.get().cloned();
-        if let Some(last) = report.intervals.last() {
-            report.faults = self.faults.until(last.to);
-        }
+        self.faults.add_to(&mut report);
         report
     }
 

@@ -64,8 +64,10 @@ pub(crate) fn run_sweep(
     // measurements.
     let report = SweepReport { sweep, command, is_replay: false, runs };
     let is_partial = report.is_partial();
-    let saved = target
-        .map(|it| it.write_findings(&report.command, &render::sweep::saved_findings(&report)));
+    let saved = target.map(|target| {
+        let findings = render::sweep::saved_findings(&report, target.is_picture());
+        target.write_findings(&report.command, &findings)
+    });
     let printed = if is_csv {
         output.answers.write_all(&render::sweep::csv(&report))
     } else {

@@ -134,6 +134,10 @@ impl SaveTarget {
         &self.path
     }
 
+    pub fn is_picture(&self) -> bool {
+        self.format == FileFormat::Picture
+    }
+
     pub fn is_script(&self) -> bool {
         self.format == FileFormat::Script
     }

@@ -3,15 +3,17 @@
 //! Each thread has one cluster at a time, and keeps only its measures. The threads take the runs in
 //! order, so neither the results nor the first error depend on which run ends first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::thread;
 
+use kvsim_core::types::Duration;
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::CtrlC;
+use crate::command::caveats::{Caveat, Caveats};
 use crate::command::measures::Reading;
 use crate::command::sweep::{Run, Sweep};
 use crate::command::{CommandError, Milestone, ProgressFn};
@@ -72,15 +74,27 @@ pub fn run(
         let detail = " before its first run had ended".to_owned();
         return Err(CommandError::stopped("sweep", detail));
     }
-    results.into_values().collect()
+    let results: Vec<(Run, RepairPeriod)> = results.into_values().collect::<Result<_, _>>()?;
+    // The script may set the period from a placeholder, so only the runs can tell if it varies.
+    let periods: BTreeSet<_> = results.iter().map(|(_, period)| *period).collect();
+    let finish = |(mut run, period): (Run, RepairPeriod)| {
+        if period.is_some() && periods.len() > 1 {
+            run.caveats.add(Caveat::RepairTiming {});
+        }
+        run
+    };
+    Ok(results.into_iter().map(finish).collect())
 }
+
+/// `None` if the nodes do not repair by themselves.
+type RepairPeriod = Option<Duration>;
 
 fn run_one(
     sweep: &Sweep,
     configs: &[ClusterConfig],
     number: usize,
     experiment: impl Fn(usize, ClusterConfig, MeasureFn) -> Result<(), CommandError>,
-) -> Result<Run, CommandError> {
+) -> Result<(Run, RepairPeriod), CommandError> {
     let combination = number / sweep.seeds;
     let config = &configs[combination];
     let seed = config.seed.wrapping_add((number % sweep.seeds) as u64);
@@ -90,7 +104,7 @@ fn run_one(
         experiment(combination, ClusterConfig { seed, ..config.clone() }, &mut |cluster| {
             // The clients end as they do at the end of a script.
             cluster.finish_clients(|_| {});
-            run = Some(measure(sweep, cluster, combination, seed));
+            run = Some((measure(sweep, cluster, combination, seed), cluster.config().repair_every));
         });
 
     if let Err(error) = outcome {
@@ -102,14 +116,11 @@ fn run_one(
 
 fn measure(sweep: &Sweep, cluster: &Cluster, combination: usize, seed: u64) -> Run {
     let reading = Reading::of_whole_run(cluster);
-    let nodes = cluster.world_view().all_nodes_ever().count();
-    Run {
-        combination,
-        seed,
-        results: sweep.measures().iter().map(|measure| measure.value(&reading)).collect(),
-        depends_on_ring: nodes > usize::from(cluster.config().replicas),
-        has_unmeasured_clients: cluster.inspect().workload().is_unmeasured(cluster.now()),
-        has_uncounted_losses: cluster.inspect().has_uncounted_losses(),
-        has_filling_caches: reading.has_filling_caches(),
+    let results = sweep.measures().iter().map(|measure| measure.value(&reading)).collect();
+    let mut caveats = Caveats::of_run(cluster);
+    let ClusterConfig { replicas, capacity, .. } = *cluster.config();
+    if cluster.world_view().all_nodes_ever().count() > usize::from(replicas) {
+        caveats.add(Caveat::OneRing { has_capacity: capacity.is_some() });
     }
+    Run { combination, seed, results, caveats }
 }

@@ -51,7 +51,7 @@ use self::faults::Faults;
 use self::hosts::Hosts;
 use self::network::Network;
 use self::queue::EventQueue;
-use crate::api::{ClusterConfig, Error, QueueCounts};
+use crate::api::{ClusterConfig, Error, QueueCounts, ReplicaShortage};
 
 /// How far the monotonic clocks are ahead of virtual time. The offset exposes a node that confuses
 /// its monotonic clock with its wall clock.
@@ -157,6 +157,10 @@ impl World {
     /// replay of the session would not stop at the same point.
     pub(crate) fn check_interrupt(&self) -> Result<(), Error> {
         if self.ctrl_c.is_pressed() { Err(StorageError::Interrupted.into()) } else { Ok(()) }
+    }
+
+    pub(crate) fn replica_shortage(&self) -> Option<ReplicaShortage> {
+        ReplicaShortage::of(self.topology.record().members.len(), self.config.replicas)
     }
 
     /// Returns true if a node is up and not paused.

@@ -6,6 +6,7 @@ mod availability;
 mod balance;
 pub(crate) mod bank;
 mod benchmark;
+mod caveats;
 mod check;
 mod comparisons;
 mod course;

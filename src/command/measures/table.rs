@@ -312,6 +312,42 @@ pub static MEASURES: &[Measure] = &[
     gauge("hints_waiting", "waiting hints", "The hints that are not delivered yet.", |run| {
         Some(run.metrics().hints.pending as f64)
     }),
+    // Costs, and the latency without the clients' link.
+    Measure {
+        role: Role::OnRequest,
+        ..latency(
+            "coordinator_p99",
+            "p99 latency at the coordinator",
+            "Like `p99`, but at the coordinator: without the client's own two messages, which are \
+             never hedged, and without earlier attempts.",
+            Sample { needed: FOR_P99, count: successes },
+            |run| run.sample()?.at_coordinator.p99.map(micros),
+        )
+    },
+    Measure {
+        name: "messages_per_request",
+        unit: Unit::Ratio,
+        sentence: "The messages between nodes for each request of the clients, or of yours if none \
+                   have run. Resends, retries and read repair count. Hints and gossip do not.",
+        label: "messages for each request",
+        role: Role::OnRequest,
+        period: Period::Clients,
+        sample: Some(Sample { needed: FOR_RATE, count: |run| Some(messages_and_requests(run)?.1) }),
+        read: |run| {
+            let (messages, requests) = messages_and_requests(run)?;
+            (requests > 0).then(|| messages as f64 / requests as f64)
+        },
+    },
+    Measure {
+        role: Role::OnRequest,
+        ..total(
+            "bytes_written",
+            "bytes written to the logs",
+            "The bytes that all nodes have written to their logs, with those that compaction wrote \
+             again.",
+            |run| Some(run.cluster.inspect().bytes_written() as f64),
+        )
+    },
 ];
 
 /// With so many requests, a share has a standard error of at most five points.
@@ -391,6 +427,15 @@ fn percentage(part: u64, whole: u64) -> Option<f64> {
 fn succeeded(run: &Reading, kinds: &[OperationKind]) -> u64 {
     let selected = run.metrics().operations.iter().filter(|it| kinds.contains(&it.kind));
     selected.map(|metrics| metrics.ok).sum()
+}
+
+/// Counts those of the clients, or those of the user if no clients have run.
+fn messages_and_requests(run: &Reading) -> Option<(u64, u64)> {
+    let Some(messages) = run.cluster.inspect().workload().own_messages() else {
+        return Some((run.sample()?.messages, ended(run)?));
+    };
+    let all = run.cluster.world_view().operation_counts();
+    Some((messages, all.ok + all.failed + all.indeterminate))
 }
 
 /// Asks the digests, because a store's own count includes purged tombstones until a compaction.

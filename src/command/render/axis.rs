@@ -1,7 +1,7 @@
 //! Plot scales and ticks, for the terminal and for SVG. A *place* is a position along an axis, from
 //! 0 to 1. A *band* is a shaded span of the horizontal axis.
 
-use crate::command::findings::{ErrorBar, Plot, Scale};
+use crate::command::findings::{Band, ErrorBar, Plot, Scale};
 use crate::command::numbers::grouped;
 use crate::command::wrap::{clipped, widest};
 
@@ -18,8 +18,7 @@ pub(crate) struct PlotLayout {
     pub error_bars: Vec<ErrorBar>,
     /// True if the points belong to given ticks, and are few enough to get a marker each.
     pub has_markers: bool,
-    /// The left place, right place and label of each band.
-    pub bands: Vec<(f64, f64, String)>,
+    pub bands: Vec<Band>,
 }
 
 /// The place of a tick, and its label.
@@ -52,7 +51,9 @@ impl PlotLayout {
             }
         }
         ys.extend(error_bars.iter().flat_map(|bar| [bar.low, bar.high]));
-        xs.extend(plot.bands.iter().flat_map(|(from, to, _)| [*from, *to]));
+        xs.extend(
+            plot.bands.iter().flat_map(|band| &band.spans).flat_map(|(from, to)| [*from, *to]),
+        );
         if can_show(plot.y_scale, 0.0) {
             ys.push(0.0);
         }
@@ -77,8 +78,10 @@ impl PlotLayout {
             low: y.place(bar.low),
             high: y.place(bar.high),
         });
-        let bands = plot.bands.iter();
-        let bands = bands.map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone()));
+        let bands = plot.bands.iter().map(|Band { spans, label }| Band {
+            spans: spans.iter().map(|(from, to)| (x.place(*from), x.place(*to))).collect(),
+            label: label.clone(),
+        });
         PlotLayout {
             x_ticks,
             y_ticks: y.labels(),

@@ -8,20 +8,42 @@ use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
     CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, FromWarmup, HotKey,
-    HotKeys, Increments, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics, Preload,
-    Preset, QueueDrops, Stall,
+    HotKeys, Increments, Load, LoadInterval, NodeUtilisation, OperationMetrics, Preload, Preset,
+    QueueDrops,
 };
 
+use super::bands::{self, seconds};
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
+use crate::command::caveats::Caveats;
 use crate::command::escape;
-use crate::command::findings::{Plot, Scale};
+use crate::command::findings::{Findings, Plot, Scale};
 use crate::command::numbers::{
     clock, counted, duration_literal, grouped, percent, share, significant, timespan,
 };
 
 /// Writes a line such as `Started 60 clients (writes only), running for ..`.
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
+    let load = describe(options);
+    if options.is_endless() {
+        return out.line(&format!("Started {load}. `clients stop` ends them."));
+    }
+    let end = if until == Time::NEVER && options.trace_reads.is_some() {
+        "until it ends".to_owned()
+    } else if options.trace_reads.is_some() {
+        format!("until it ends, or until {}", clock(until))
+    } else if until == Time::NEVER {
+        format!("until they have written {}", counted(options.keys, "key"))
+    } else if out.base == TimeBase::Virtual {
+        format!("until {}", clock(until))
+    } else {
+        format!("for {}", timespan(until.since_start()))
+    };
+    out.line(&format!("Started {load}, running {end}."));
+}
+
+/// Returns a phrase such as `60 clients (writes only)`.
+fn describe(options: &ClientsOptions) -> String {
     let clients = match options.load {
         Load::Clients(clients) => counted(clients as u64, "client"),
         Load::Rate(rate) => format!("{} per second", counted(rate as u64, "request")),
@@ -38,21 +60,7 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     if let Some(level) = options.level {
         mix += &format!(", consistency {}", level.name());
     }
-    if options.is_endless() {
-        return out.line(&format!("Started {clients} ({mix}). `clients stop` ends them."));
-    }
-    let end = if until == Time::NEVER && options.trace_reads.is_some() {
-        "until it ends".to_owned()
-    } else if options.trace_reads.is_some() {
-        format!("until it ends, or until {}", clock(until))
-    } else if until == Time::NEVER {
-        format!("until they have written {}", counted(options.keys, "key"))
-    } else if out.base == TimeBase::Virtual {
-        format!("until {}", clock(until))
-    } else {
-        format!("for {}", timespan(until.since_start()))
-    };
-    out.line(&format!("Started {clients} ({mix}), running {end}."));
+    format!("{clients} ({mix})")
 }
 
 pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
@@ -92,6 +100,17 @@ pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (V
     (out.into_bytes(), plots(report))
 }
 
+/// Returns the plots for a picture of their own, which says what was run and has their caveats.
+pub(crate) fn clients_picture(report: &ClientsReport) -> Findings {
+    let time = since_start(report.total.to);
+    Findings {
+        headline: format!("{} for {time}", describe(&report.options)),
+        plots: plots(report),
+        remarks: Caveats::of_report(report).touching_named(&OVER_TIME).sentences(),
+        ..Findings::default()
+    }
+}
+
 /// Writes everything except the plots.
 fn summary(out: &mut TextWriter, report: &ClientsReport) {
     let warmup = report.options.warmup;
@@ -129,7 +148,6 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     errors(out, report);
     by_kind(out, &report.operations, "client");
 
-    stalls(out, report);
     match report.stale {
         Some(0) if successful_reads(report) > 0 => out.dim("No read was stale."),
         Some(stale @ 1..) => {
@@ -142,12 +160,18 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     }
     keys_read(out, report);
     hot_keys(out, report);
-    caveats(out, report);
     rates(out, report);
     drops(out, report);
     if !report.intervals.is_empty() {
         out.row("");
         intervals(out, report);
+    }
+
+    let over_time = if report.intervals.is_empty() { &[][..] } else { &OVER_TIME };
+    let mut shown = [&IN_SUMMARY, over_time].concat();
+    shown.extend(hit_rate(report).map(|_| "hit_rate"));
+    for sentence in Caveats::of_report(report).touching_named(&shown).sentences() {
+        out.line(&sentence);
     }
 }
 
@@ -167,21 +191,6 @@ fn failures(operations: &[OperationMetrics], from_warmup: FromWarmup) -> String 
         parts.push(format!("{} from the warm-up got an error", grouped(from_warmup.failures)));
     }
     if parts.is_empty() { "none failed".to_owned() } else { list(&parts) }
-}
-
-/// Reports the share of their time that the clients spent on stalled requests.
-fn stalls(out: &mut TextWriter, report: &ClientsReport) {
-    let Some(Stall { requests, threshold, waited }) = report.stall else { return };
-    let Load::Clients(clients) = report.options.load else { return };
-
-    let requests = counted(requests, "request");
-    let threshold = timespan(threshold);
-    let measured_time = report.took - report.total.from;
-    let client_time = measured_time.as_micros().saturating_mul(clients as u64);
-    let share = share(waited.as_micros(), client_time);
-    out.line(&format!(
-        "{requests} stalled for over {threshold}, which took {share} of the clients' time."
-    ));
 }
 
 fn errors(out: &mut TextWriter, report: &ClientsReport) {
@@ -243,21 +252,22 @@ fn successful_reads(report: &ClientsReport) -> u64 {
 
 /// Writes which keys simulated clients have read, and their cache hit rate.
 fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
-    let Some(cache @ CacheReads { hits, misses, .. }) = report.cache else { return };
-    if successful_reads(report) == 0 || hits + misses == 0 {
-        return;
-    }
-
+    let Some(hit_rate) = hit_rate(report) else { return };
     let keys = match report.existing_keys {
         Some(keys) => format!("the cluster's {}", counted(keys, "key")),
         None if report.options.trace_reads.is_some() => "the trace's keys".to_owned(),
         None if report.options.preset == Some(Preset::YcsbD) => "the latest keys".to_owned(),
         None => format!("the clients' {}", counted(report.options.keys, "key")),
     };
-    out.line(&format!("Reads of {keys} had a cache hit rate of {}.", share(hits, hits + misses)));
-    if cache.were_filling() {
-        out.line(STILL_FILLING);
+    out.line(&format!("Reads of {keys} had a cache hit rate of {hit_rate}."));
+    if report.options.trace_reads.is_some() && report.empty_reads == 0 {
+        out.dim("Every read found its key.");
     }
+}
+
+fn hit_rate(report: &ClientsReport) -> Option<String> {
+    let CacheReads { hits, misses, .. } = report.cache?;
+    (successful_reads(report) > 0 && hits + misses > 0).then(|| share(hits, hits + misses))
 }
 
 fn hot_keys(out: &mut TextWriter, report: &ClientsReport) {
@@ -269,74 +279,6 @@ fn hot_keys(out: &mut TextWriter, report: &ClientsReport) {
     let keys: Vec<String> = keys.iter().map(describe).collect();
     let share = if *are_estimated { "estimated share" } else { "share" };
     out.line(&format!("Hottest keys ({share}, primary): {}.", keys.join(", ")));
-}
-
-/// Says how many reads of a trace found no key.
-fn missing_keys(out: &mut TextWriter, missing: u64, reads: u64) {
-    match missing {
-        _ if reads == 0 => {}
-        0 => out.dim("Every read found its key."),
-        _ if missing == reads => out.line(
-            "No read found its key. `load` your data first; a trace with columns needs `--key`.",
-        ),
-        _ => out.line(&format!(
-            "{} ({}) found no key. The hit rate counts only the others.",
-            counted(missing, "read"),
-            share(missing, reads)
-        )),
-    }
-}
-
-/// Warns about conditions that make the results misleading.
-fn caveats(out: &mut TextWriter, report: &ClientsReport) {
-    let ClientsOptions { keys, value_size, .. } = report.options;
-    let reads = successful_reads(report);
-
-    // Reads that found no value, and the write-backs of read repair, are reported only if they
-    // exceed a tenth of the reads.
-    let has_empty_reads = report.empty_reads > reads / 10;
-    if report.options.trace_reads.is_some() {
-        missing_keys(out, report.empty_reads, reads);
-    } else if has_empty_reads && out.base == TimeBase::Virtual {
-        // Simulated clients preload their keys, so loading them by hand would not help.
-        out.line(&format!("{} of the reads found no value.", share(report.empty_reads, reads)));
-    } else if has_empty_reads && value_size > 0 && report.stopped_by.is_none() {
-        let load = format!(
-            "clients 8 --workload {} --keys {keys} --value-size {value_size}",
-            Preset::YcsbLoad.name()
-        );
-        out.line(&format!(
-            "{} of the reads found no value. To write all keys first, run `{load}`.",
-            share(report.empty_reads, reads)
-        ));
-    }
-
-    if out.base == TimeBase::Virtual
-        && matches!(report.options.load, Load::Clients(_))
-        && report.total.is_at_client_limit()
-    {
-        let rate = grouped(MAX_RATE as u64);
-        out.line(&format!(
-            "The clients hit their limit of {rate} requests per second, but the nodes may serve \
-             more."
-        ));
-    }
-
-    if let Some(write_backs) = report.write_backs
-        && write_backs > reads / 10
-    {
-        out.line(&format!(
-            "Reads found replicas that differ, which added {} to the load.",
-            counted(write_backs, "write-back")
-        ));
-    }
-
-    if report.unsent > 0 {
-        let requests = counted(report.unsent, "request");
-        out.line(&format!(
-            "{requests} failed unsent, because all connections were in use until the timeout."
-        ));
-    }
 }
 
 /// Writes the rates of the whole run, and the node that limits them.
@@ -393,14 +335,6 @@ fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     } else {
         "Rates are per second."
     });
-
-    if report.faults.len() > MAX_BANDS {
-        let more = report.faults.len() - MAX_BANDS;
-        out.dim(&format!(
-            "The plots leave out {}. `--format json` lists all.",
-            counted(more as u64, "later fault")
-        ));
-    }
 }
 
 fn interval_row(interval: &LoadInterval) -> [String; 8] {
@@ -413,10 +347,13 @@ fn interval_row(interval: &LoadInterval) -> [String; 8] {
         Some(node) => (percent(node.utilisation), grouped(node.queue)),
         None => (String::new(), String::new()),
     };
-    // The last interval ends with the clients, at any moment.
-    let is_round = interval.to.as_micros().is_multiple_of(1_000);
-    let until = if is_round { duration_literal(interval.to) } else { timespan(interval.to) };
+    let until = since_start(interval.to);
     [until, offered, goodput, p99, errors, attempts, busy, queue]
+}
+
+/// Formats the end of an interval. The last one ends with the clients, at any moment.
+fn since_start(time: Duration) -> String {
+    if time.as_micros().is_multiple_of(1_000) { duration_literal(time) } else { timespan(time) }
 }
 
 /// Returns the rates and the latencies over time.
@@ -449,14 +386,12 @@ type Curve = (String, Vec<(f64, f64)>);
 
 /// Returns a plot of the whole run, with its faults as bands.
 fn plot_over_time(report: &ClientsReport, title: &str, y_scale: Scale, curves: Vec<Curve>) -> Plot {
-    let faults = report.faults.iter().take(MAX_BANDS);
-    let bands = faults.map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
     Plot {
         title: title.to_owned(),
         x_label: "seconds since the clients started".to_owned(),
         y_scale,
         curves,
-        bands: bands.collect(),
+        bands: bands::of_faults(&report.faults, report.total.to),
         ..Plot::default()
     }
 }
@@ -479,12 +414,6 @@ fn millis_or_gap(latency: Option<Duration>) -> f64 {
     }
 }
 
-fn seconds(time: Duration) -> f64 {
-    time.as_micros() as f64 / Duration::SECOND.as_micros() as f64
-}
-
-/// The most faults that a plot shows. Each is a shaded band, whose label takes a row.
-const MAX_BANDS: usize = 8;
-/// The caveat of a hit rate whose misses mostly went into caches that were not full.
-pub(super) const STILL_FILLING: &str =
-    "The caches were still filling. A longer `--warmup` leaves those misses out.";
+/// The measures that the summary always shows, and those of the table and the plots of `--every`.
+const IN_SUMMARY: [&str; 4] = ["goodput", "error_share", "read_p99", "write_p99"];
+const OVER_TIME: [&str; 4] = ["goodput", "attempts", "p50", "p99"];

@@ -33,6 +33,7 @@ use serde_json::{Map, Value, json};
 use super::measured;
 use super::ring_change::zone_warning;
 use super::{TimeBase, findings};
+use crate::command::caveats::Caveats;
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{SPECS, Spec};
@@ -142,7 +143,7 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Admin(result) => admin_result(result, base),
-        Response::Planned(steps) => planned(steps),
+        Response::Planned(steps) => merge([planned(steps), caveats(&Caveats::of_plan(steps))]),
         Response::Explained { operation, key, put, explanation, failure, .. } => {
             explained(*operation, key, put, explanation, failure.as_ref())
         }
@@ -671,8 +672,17 @@ fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
         with_time_base(derived(report), base),
         json!({ "goodput_per_second": report.sample.map(|sample| sample.goodput()) }),
         optional("from_warmup", from_warmup.filter(|_| report.options.warmup > Duration::ZERO)),
+        caveats(&Caveats::of_report(report).touching_named(&IN_CLIENTS_REPORT)),
     ])
 }
+
+fn caveats(caveats: &Caveats) -> Value {
+    json!({ "caveats": caveats.json() })
+}
+
+/// The measures that the clients' report has.
+const IN_CLIENTS_REPORT: [&str; 6] =
+    ["goodput", "error_share", "p99", "read_p99", "write_p99", "hit_rate"];
 
 /// Returns an object with one field: the setting's name and unit, and its value.
 fn setting(SettingReport { setting, value, .. }: &SettingReport) -> Value {
@@ -693,7 +703,12 @@ fn comparison(report: &ReplayReport) -> Value {
         measures[measure.field()] = pair(measured(*before), measured(*after));
     }
     measures["waiting"] = pair(report.before.waiting.into(), report.after.waiting.into());
-    json!({ "lost_writes": measured(report.measure("lost_writes").after), "measures": measures })
+    json!({
+        "lost_writes": measured(report.measure("lost_writes").after),
+        "measures": measures,
+        "caveats": report.after.caveats.json(),
+        "caveats_before": report.before.caveats.json(),
+    })
 }
 
 /// Describes the load that `clients` generates.

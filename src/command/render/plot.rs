@@ -22,7 +22,7 @@ use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
 
 use super::{PlotLayout, TextWriter};
-use crate::command::findings::{ErrorBar, MAX_CURVES, Plot};
+use crate::command::findings::{Band, ErrorBar, MAX_CURVES, Plot};
 use crate::command::wrap::{clipped, widest};
 
 pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
@@ -40,10 +40,8 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let mut canvas = Canvas::new(width - left, rows);
 
     // The bands come first, so that the curves are drawn over them.
-    for (from, to, label) in &layout.bands {
-        let span = nearest(*from, canvas.columns)..=nearest(*to, canvas.columns);
-        canvas.shade(span.clone());
-        out.row(&band_label(left + span.start(), span.count(), label, width));
+    for band in &layout.bands {
+        draw_band(out, &mut canvas, band, left);
     }
     draw_curves(&mut canvas, &layout);
 
@@ -52,6 +50,26 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     // The title says what a single curve shows.
     if layout.curves.len() > 1 {
         draw_legend(out, &layout, width);
+    }
+}
+
+/// Shades the spans of a band, and writes its label. The canvas begins at column `left`.
+fn draw_band(out: &mut TextWriter, canvas: &mut Canvas, Band { spans, label }: &Band, left: usize) {
+    let columns = canvas.columns;
+    let spans: Vec<_> =
+        spans.iter().map(|(from, to)| nearest(*from, columns)..=nearest(*to, columns)).collect();
+    let mut marks = vec![' '; columns];
+    for span in &spans {
+        canvas.shade(span.clone());
+        marks[span.clone()].fill(SHADE);
+    }
+
+    if let [span] = &spans[..] {
+        out.row(&band_label(left + span.start(), span.clone().count(), label, left + columns));
+    } else {
+        // A label among the spans would hide some.
+        out.row(&format!("{:left$}{}", "", clipped(label, columns)));
+        out.row(format!("{:left$}{}", "", String::from_iter(marks)).trim_end());
     }
 }
 

@@ -11,6 +11,7 @@ use kvsim_sim::api::{
 };
 
 use super::TextWriter;
+use crate::command::caveats::Caveats;
 use crate::command::escape;
 use crate::command::numbers::{bytes, counted, grouped, percent, share, timespan};
 
@@ -53,6 +54,15 @@ pub(super) fn planned(out: &mut TextWriter, steps: &[RingPlan]) {
         [plan] => one_step(out, plan),
         _ => several_steps(out, steps),
     }
+    for sentence in Caveats::of_plan(steps).sentences() {
+        out.line(&sentence);
+    }
+    let how = match steps {
+        [plan] if plan.is_forced => "the command without `plan` and with `--force`",
+        [_] => "the command without `plan`",
+        _ => "these steps in order, with the same flags",
+    };
+    out.dim(&format!("Nothing was changed. To do it, type {how}."));
 }
 
 /// Shows a row for each step, and their total.
@@ -87,7 +97,6 @@ fn several_steps(out: &mut TextWriter, steps: &[RingPlan]) {
         let when = format!("the step for {}", list(&step.change.nodes));
         out.line(&format!("warning: {}", zone_risk(&when, &step.change)));
     }
-    out.dim("Nothing was changed. To do it, type these steps in order, with the same flags.");
 }
 
 /// Shows each member's share of the ring before and after, and the share of the keys that it would
@@ -129,9 +138,6 @@ fn one_step(out: &mut TextWriter, plan: &RingPlan) {
         ));
     }
     warn_of_critical_zones(out, &plan.change);
-
-    let force = if plan.is_forced { " and with `--force`" } else { "" };
-    out.dim(&format!("Nothing was changed. To do it, type the command without `plan`{force}."));
 }
 
 /// Returns the warning about a completed or planned change that defeats the zones.

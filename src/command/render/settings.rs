@@ -4,9 +4,10 @@ use kvsim_core::types::Duration;
 
 use super::TextWriter;
 use super::clients::rate;
-use crate::command::measures::{Role, Unit};
+use crate::command::caveats::Caveats;
+use crate::command::measures::{Measure, Role, Unit};
 use crate::command::numbers::{counted, grouped, percent, plural, significant, timespan};
-use crate::command::response::{ClusterSummary, Comparison, ReplayReport, SettingChange};
+use crate::command::response::{Comparison, ReplayReport, SettingChange};
 use crate::command::settings::SettingReport;
 
 /// Shows one setting with its meaning, or a table of several.
@@ -46,7 +47,7 @@ pub(super) fn changed(out: &mut TextWriter, SettingChange { old, new, effects }:
 
 /// Shows a change that has replayed the session on a new cluster, with the numbers that differ.
 pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, report: &ReplayReport) {
-    let ReplayReport { commands, differences, before, after, .. } = *report;
+    let ReplayReport { commands, differences, ref before, ref after, .. } = *report;
     // Even an equal number may stand for other writes than before.
     let lost = report.measure("lost_writes");
     let has_lost_writes = commands > 0 && lost.after > Some(0.0);
@@ -77,18 +78,21 @@ pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, report: &Re
         out.line(&format!("The nodes that are up hold {keys} (was {}).", grouped(before.keys)));
     }
     if commands == 0 {
-        return;
+        return caveats(out, report, &[]);
     }
 
-    clients(out, report);
+    let mut compared = clients(out, report);
+    compared.extend(has_lost_writes.then_some(lost.measure));
     for Comparison { measure, before, after } in &report.measures {
         let is_count = measure.role == Role::Anomaly || measure.name == "failed";
         let was_shown = has_lost_writes && measure.name == lost.measure.name;
         if is_count && before != after && !was_shown {
             let [before, after] = [*before, *after].map(|count| shown(count, Unit::Count));
             out.line(&format!("The number of {} is {after} (was {before}).", measure.label));
+            compared.push(measure);
         }
     }
+    caveats(out, report, &compared);
 
     let commands = counted(commands as u64, "command");
     let is_alike = differences == 0 && !report.measures.iter().any(Comparison::differs);
@@ -100,27 +104,32 @@ pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, report: &Re
     out.dim(&format!("Replayed {commands}{verdict}."));
 }
 
-/// Compares the last run of clients on the two clusters, if there was one.
-fn clients(out: &mut TextWriter, report: &ReplayReport) {
+/// Writes the caveats of the new cluster, and those of the old one that touch the `compared`
+/// measures, whose old values were shown.
+fn caveats(out: &mut TextWriter, report: &ReplayReport, compared: &[&Measure]) {
+    let mut runs = vec![("After", report.after.caveats.clone())];
+    if !compared.is_empty() {
+        runs.insert(0, ("Before", report.before.caveats.touching(compared)));
+    }
+    for sentence in Caveats::sentences_by_row(&runs, |rows| rows.concat()) {
+        out.line(&sentence);
+    }
+}
+
+/// Compares the last run of clients on the two clusters, if there was one. Returns the measures
+/// that it has shown.
+fn clients(out: &mut TextWriter, report: &ReplayReport) -> Vec<&'static Measure> {
     let rows = ["goodput", "error_share", "p99"].map(|name| report.measure(name));
     if rows.iter().all(|row| row.before.is_none() && row.after.is_none()) {
-        return;
+        return Vec::new();
     }
+    let measures = rows.iter().map(|row| row.measure).collect();
     let names = ["successes per second", "errors", "p99"];
     let rows = names.into_iter().zip(rows).map(|(name, Comparison { measure, before, after })| {
         [name.to_owned(), shown(before, measure.unit), shown(after, measure.unit)]
     });
     out.table(["clients", "before", "after"], 1, rows);
-
-    let ReplayReport { before, after, .. } = report;
-    let many_wait = |summary: &ClusterSummary| summary.waiting > summary.ended / WAITING_DIVISOR;
-    if many_wait(before) || many_wait(after) {
-        out.line(&format!(
-            "This leaves out the requests that still wait: {} before, and {} after.",
-            grouped(before.waiting),
-            grouped(after.waiting)
-        ));
-    }
+    measures
 }
 
 /// Formats the value of a measure as the clients' report does.
@@ -134,6 +143,3 @@ fn shown(value: Option<f64>, unit: Unit) -> String {
         Unit::Ratio | Unit::Seconds => significant(value),
     }
 }
-
-/// Requests that still wait are mentioned if they exceed a twentieth of those that have ended.
-const WAITING_DIVISOR: u64 = 20;

@@ -5,28 +5,29 @@ mod columns;
 mod positions;
 mod records;
 
+use kvsim_core::types::prose::list;
 use serde_json::Value;
 
 use self::columns::Column;
 use self::positions::{Position, Positions};
 pub(crate) use self::records::csv;
 pub(super) use self::records::json;
-use super::clients::STILL_FILLING;
+use crate::command::caveats::Caveats;
 use crate::command::findings::{ErrorBar, Figure, FigureTable, Findings, Plot};
-use crate::command::measures::{Measure, Period, Role, Unit};
+use crate::command::measures::{self, MEASURES, Measure, Period, Role, Unit};
 use crate::command::numbers::{counted, grouped, plural};
 use crate::command::settings;
-use crate::command::sweep::{SweepReport, Varied};
+use crate::command::sweep::{Run, Sweep, SweepReport, Varied};
 
 /// Returns the table, the plots and the remarks.
 pub(crate) fn findings(report: &SweepReport) -> Findings {
     let columns = shown_columns(report);
-    findings_with(report, &columns, plotted(report, &columns))
+    findings_with(report, &columns, &plotted(report, &columns))
 }
 
 /// Like [`findings`], for a file. Its reader may see only the plots, so they include the errors,
-/// and the headline says what the points and the error bars are.
-pub(crate) fn saved_findings(report: &SweepReport) -> Findings {
+/// and the headline says what the points and the error bars are. A picture has no table.
+pub(crate) fn saved_findings(report: &SweepReport, is_picture: bool) -> Findings {
     let columns = shown_columns(report);
     let mut plotted = plotted(report, &columns);
     let shown = |name| columns.iter().find(|it| it.measure.name == name && it.has_data());
@@ -35,7 +36,12 @@ pub(crate) fn saved_findings(report: &SweepReport) -> Findings {
     {
         plotted.push(errors);
     }
-    let mut findings = findings_with(report, &columns, plotted);
+    let mut findings = findings_with(report, &columns, &plotted);
+    if is_picture && !plotted.is_empty() {
+        let columns: Vec<Column> = plotted.into_iter().cloned().collect();
+        findings.remarks = remarks(report, &columns);
+        findings.remarks.extend(columns.iter().filter_map(|column| how_often(report, column)));
+    }
     findings.remarks.retain(|remark| remark != BRACKETS);
 
     let names: Vec<_> = report.sweep.varied.iter().map(|varied| varied.name.as_str()).collect();
@@ -50,11 +56,11 @@ pub(crate) fn saved_findings(report: &SweepReport) -> Findings {
     Findings { headline, ..findings }
 }
 
-fn findings_with(report: &SweepReport, columns: &[Column], plotted: Vec<&Column>) -> Findings {
+fn findings_with(report: &SweepReport, columns: &[Column], plotted: &[&Column]) -> Findings {
     Findings {
         headline: headline(report),
         table: Some(table(report, columns)),
-        plots: plotted.into_iter().map(|column| plot(report, column)).collect(),
+        plots: plotted.iter().map(|column| plot(report, column)).collect(),
         remarks: remarks(report, columns),
         ..Findings::default()
     }
@@ -69,7 +75,8 @@ fn shown_columns(report: &SweepReport) -> Vec<Column> {
         return columns;
     }
 
-    columns.retain(|column| column.measure.role != Role::Goal && column.has_data());
+    columns.retain(|column| column.measure.role < Role::OnRequest && column.has_data());
+    columns.retain(|it| !report.runs.iter().any(|run| run.caveats.has_few_requests(it.measure)));
     columns.sort_by_key(|column| column.measure.role);
     let has_difference = columns.iter().any(Column::differs);
     let shows_latency = columns.iter().any(|it| it.measure.is_latency() && it.differs());
@@ -144,18 +151,7 @@ fn remarks(report: &SweepReport, columns: &[Column]) -> Vec<String> {
         // Error bars of length zero say nothing about chance.
         remarks.push("Every seed gave the same results.".to_owned());
     }
-    if runs.iter().any(|run| run.depends_on_ring) {
-        remarks.extend(ONE_RING.map(str::to_owned));
-    }
-    if runs.iter().any(|run| run.has_unmeasured_clients) {
-        remarks.push("To be measured, clients need time after their start and warm-up.".to_owned());
-    }
-    if runs.iter().any(|run| run.has_uncounted_losses) {
-        remarks.extend(UNCOUNTED_LOSSES.map(str::to_owned));
-    }
-    if columns.iter().any(|column| column.measure.name == "hit_rate") {
-        remarks.extend(remark_on_filling_caches(report));
-    }
+    remarks.extend(caveats(report, columns));
     for Varied { name, setting, .. } in &sweep.varied {
         if setting.is_none() && settings::find(name).is_some() {
             remarks.push(format!("`--vary {name}` only fills `{{{name}}}`, and sets nothing."));
@@ -164,23 +160,62 @@ fn remarks(report: &SweepReport, columns: &[Column]) -> Vec<String> {
     remarks
 }
 
-/// Names the values whose hit rate describes caches that were still filling.
-fn remark_on_filling_caches(SweepReport { sweep, runs, .. }: &SweepReport) -> Option<String> {
-    let combinations = sweep.combinations();
-    let mut filling: Vec<_> = runs.iter().filter(|run| run.has_filling_caches).collect();
-    filling.dedup_by_key(|run| run.combination);
-    if filling.len() == combinations.len() {
-        return Some(STILL_FILLING.to_owned());
+/// Returns the caveats that touch the `columns`, and names their rows.
+fn caveats(SweepReport { sweep, runs, .. }: &SweepReport, columns: &[Column]) -> Vec<String> {
+    let mut shown: Vec<&Measure> = columns.iter().map(|column| column.measure).collect();
+    if sweep.chosen.is_empty() {
+        // Such a table leaves out anomalies that are zero, and so says that there were none.
+        shown.extend(
+            MEASURES.iter().filter(|measure| {
+                measure.role == Role::Anomaly && measure.period != Period::Clients
+            }),
+        );
+        // It also lacks what could not be measured, and should say why.
+        let is_unmeasured = runs.iter().any(|run| run.caveats.has_unmeasured_clients());
+        shown.extend(is_unmeasured.then(|| measures::named("goodput")));
     }
-    let rows: Vec<String> =
-        filling.iter().map(|run| sweep.describe(&combinations[run.combination])).collect();
-    let (first, others) = rows.split_first()?;
-    let others = match others {
-        [] => String::new(),
-        [second] => format!(" and {second}"),
-        _ => format!(" and {}", plural(others.len(), "more row")),
+    let of_run = |run: &Run| (run.combination, run.caveats.touching(&shown));
+    Caveats::sentences_by_row(&runs.iter().map(of_run).collect::<Vec<_>>(), |rows| {
+        let mut names = by_one_name(sweep, rows).unwrap_or_else(|| {
+            let combinations = sweep.combinations();
+            rows.iter().map(|row| in_a_list(sweep, &sweep.describe(&combinations[*row]))).collect()
+        });
+        let others = names.split_off(names.len().min(MAX_NAMED_ROWS));
+        names.extend((!others.is_empty()).then(|| format!("{} more", others.len())));
+        format!("With {}", list(&names))
+    })
+}
+
+/// Describes `rows` by the values of one varied name, such as `nodes 4` and `nodes 6`, if no other
+/// row has those.
+fn by_one_name(sweep: &Sweep, rows: &[usize]) -> Option<Vec<String>> {
+    let combinations = sweep.combinations();
+    sweep.varied.iter().enumerate().find_map(|(index, varied)| {
+        let is_used = |value: &&String| rows.iter().any(|row| combinations[*row][index] == *value);
+        let values: Vec<&String> = varied.values.iter().filter(is_used).collect();
+        let rows_per_value = combinations.len() / varied.values.len();
+        (values.len() * rows_per_value == rows.len())
+            .then(|| values.iter().map(|value| varied.describe(value)).collect())
+    })
+}
+
+/// The description of a row with two values has a comma of its own.
+fn in_a_list(sweep: &Sweep, row: &str) -> String {
+    if sweep.varied.len() > 1 { format!("({row})") } else { row.to_owned() }
+}
+
+/// Says for a picture what the cells of the table say: in how many runs a measure was not zero.
+fn how_often(SweepReport { sweep, .. }: &SweepReport, column: &Column) -> Option<String> {
+    let combinations = sweep.combinations();
+    let describe = |(row, values): (usize, &Vec<&str>)| {
+        Some(format!(
+            "{} with {}",
+            column.how_often(row)?,
+            in_a_list(sweep, &sweep.describe(values))
+        ))
     };
-    Some(format!("With {first}{others}: {STILL_FILLING}"))
+    let rows: Vec<String> = combinations.iter().enumerate().filter_map(describe).collect();
+    (!rows.is_empty()).then(|| format!("`{}` was above zero {}.", column.measure.name, list(&rows)))
 }
 
 /// Names the measures for which some of the `runs` had no data. Those may be the worst runs.
@@ -256,11 +291,4 @@ fn plot(report: &SweepReport, column: &Column) -> Plot {
 }
 
 const BRACKETS: &str = "In brackets is the 95% confidence interval of the mean.";
-const ONE_RING: [&str; 2] = [
-    "All seeds share one ring, and another would place the keys differently.",
-    "`balance --rings 100` compares rings.",
-];
-const UNCOUNTED_LOSSES: [&str; 2] = [
-    "A node is still down after a power loss.",
-    "The writes that it has lost count only once it restarts.",
-];
+const MAX_NAMED_ROWS: usize = 6;

@@ -427,6 +427,11 @@ impl Store {
         self.wal.bytes()
     }
 
+    /// Counts the bytes that writes and compactions have added to the WAL since it was opened.
+    pub fn bytes_written(&self) -> u64 {
+        self.wal.bytes_written()
+    }
+
     pub(crate) fn gc_counts(&self) -> GcCounts {
         let (entries, garbage) = self.table.len_and(Shard::gc_candidates);
         GcCounts { entries, garbage }

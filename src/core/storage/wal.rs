@@ -111,6 +111,9 @@ pub struct Wal {
     synced_sequence: AtomicU64,
     /// The time of the last periodic fsync.
     last_sync: AtomicU64,
+    /// The bytes of the records that were written since the WAL was opened, and of the segments
+    /// that compactions have completed.
+    bytes_written: AtomicU64,
     failure: OnceLock<StorageError>,
 }
 
@@ -161,6 +164,7 @@ impl Wal {
             writer: Mutex::new(WalWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
             last_sync: AtomicU64::new(0),
+            bytes_written: AtomicU64::new(0),
             failure,
         };
         Ok((wal, report))
@@ -293,6 +297,10 @@ impl Wal {
         self.sync_upto(&end)
     }
 
+    pub(crate) fn bytes_written(&self) -> u64 {
+        self.bytes_written.load(Ordering::Relaxed)
+    }
+
     fn syncs_on_commit(&self) -> bool {
         self.options.sync == SyncPolicy::Always
     }
@@ -363,6 +371,7 @@ impl Wal {
 
         end.segment.bytes += bytes.len() as u32;
         end.last_sequence = last_sequence;
+        self.bytes_written.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         self.written.store(end.segment.end().0, Ordering::Release);
         Ok(())
     }

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{NodeState, RingPlan, StatsReport};
 
+use super::plots::{NOTE_COLUMNS, wrapped};
 use super::{COLORS, Svg, short};
+use crate::command::caveats::Caveats;
 use crate::command::numbers::{counted, grouped};
 
 /// The colour and the name of a part of each bar. A single part needs no name.
@@ -31,7 +33,7 @@ pub fn copies(stats: &StatsReport) -> String {
     });
     let at_least = if stats.is_partial { "at least " } else { "" };
     let title = format!("The copies of {at_least}{} on each node", counted(stats.keys, "key"));
-    chart(&title, [(COLORS[0], "primary copies"), (COLORS[4], "other copies")], bars.collect())
+    chart(&title, [(COLORS[0], "primary copies"), (COLORS[4], "other copies")], bars.collect(), &[])
 }
 
 /// Draws the load of each node, or if there are several rings, that of their fullest nodes.
@@ -56,7 +58,7 @@ pub fn balance(report: &BalanceReport) -> String {
             bars.collect(),
         )
     };
-    chart(&title, [(COLORS[0], "")], bars)
+    chart(&title, [(COLORS[0], "")], bars, &[])
 }
 
 /// Draws the copies on each node before and after all `steps`.
@@ -75,12 +77,22 @@ pub fn plan(steps: &[RingPlan]) -> String {
         }
     });
     let parts = [(COLORS[0], "stays"), (COLORS[1], "comes"), (GREY, "goes")];
-    chart("The copies on each node, now and after the plan", parts, bars.collect())
+    let caveats = Caveats::of_plan(steps).sentences();
+    chart("The copies on each node, now and after the plan", parts, bars.collect(), &caveats)
 }
 
-fn chart<const PARTS: usize>(title: &str, parts: [Part; PARTS], bars: Vec<Bar<PARTS>>) -> String {
+fn chart<const PARTS: usize>(
+    title: &str,
+    parts: [Part; PARTS],
+    bars: Vec<Bar<PARTS>>,
+    notes: &[String],
+) -> String {
     let top = if PARTS > 1 { 104.0 } else { 76.0 };
-    let mut svg = Svg::new(WIDTH, top + ROW * bars.len() as f64 + 10.0, title);
+    let notes: Vec<String> = notes.iter().flat_map(|note| wrapped(note, NOTE_COLUMNS)).collect();
+    let mut svg = Svg::new(WIDTH, top + ROW * (bars.len() + notes.len()) as f64 + 10.0, title);
+    for (row, line) in (bars.len()..).zip(&notes) {
+        svg.text((MARGIN, top + ROW * row as f64 + 4.0), "dim", line);
+    }
     svg.text((MARGIN, 36.0), "large", title);
     for (nth, (color, name)) in parts.iter().enumerate().filter(|_| PARTS > 1) {
         let x = MARGIN + 160.0 * nth as f64;

@@ -4,7 +4,7 @@ use kvsim_core::types::escape;
 use kvsim_sim::api::recording::PlotImage;
 
 use super::{COLORS, Point, Svg};
-use crate::command::findings::{Findings, MAX_CURVES, Plot};
+use crate::command::findings::{Band, Findings, MAX_CURVES, Plot};
 use crate::command::render::PlotLayout;
 use crate::command::wrap::{clipped, fold, widest};
 
@@ -21,9 +21,9 @@ pub fn plots(headline: &str, plots: &[Plot], notes: &[String]) -> String {
     }
     for note in notes {
         sheet.y += GAP;
-        for line in wrapped(note, NOTE_COLUMNS).iter().take(MAX_NOTE_LINES) {
+        for line in wrapped(note, NOTE_COLUMNS) {
             let y = sheet.row(ROW);
-            sheet.body.text((LEFT, y), "small dim", line);
+            sheet.body.text((LEFT, y), "small dim", &line);
         }
     }
     sheet.finish(headline)
@@ -31,9 +31,9 @@ pub fn plots(headline: &str, plots: &[Plot], notes: &[String]) -> String {
 
 /// Draws the plots of a result, with its remarks and the `command` that has produced it.
 pub fn findings(command: &str, findings: &Findings) -> String {
-    let mut notes = vec![findings.remarks.join(" "), command.to_owned()];
-    notes.retain(|note| !note.is_empty());
-    plots(&findings.headline, &findings.plots, &notes)
+    // A command may hold a whole script.
+    let command = console::truncate_str(command, MAX_COMMAND_COLUMNS, "…").into_owned();
+    plots(&findings.headline, &findings.plots, &[&findings.remarks[..], &[command]].concat())
 }
 
 /// Draws one plot for the page.
@@ -112,8 +112,9 @@ impl Sheet {
         let x = |place: f64| left + place * (right - left);
         let y = |place: f64| bottom - place * CURVES_HEIGHT;
 
-        for (from, to, label) in &layout.bands {
-            self.band((x(*from), x(*to)), bottom, label);
+        for Band { spans, label } in &layout.bands {
+            let spans: Vec<_> = spans.iter().map(|(from, to)| (x(*from), x(*to))).collect();
+            self.band(&spans, bottom, label);
         }
         for (place, label) in &layout.y_ticks {
             let color = if *place == 0.0 { AXIS } else { GRID };
@@ -175,17 +176,21 @@ impl Sheet {
         self.body.add("</g>");
     }
 
-    /// Shades a span from the next row down to `bottom`. The label is left-aligned with it if it
-    /// fits.
-    fn band(&mut self, (from, to): (f64, f64), bottom: f64, label: &str) {
+    /// Shades the `spans` from the next row down to `bottom`. The label is left-aligned with the
+    /// first if it fits.
+    fn band(&mut self, spans: &[(f64, f64)], bottom: f64, label: &str) {
         let y = self.row(ROW);
         let top = y - ROW / 2.0;
+        for (from, to) in spans {
+            let (width, height) = ((to - from).max(1.0), bottom - top);
+            let size = format!(r#"width="{width:.1}" height="{height:.1}""#);
+            self.body.add(&format!(
+                r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#
+            ));
+        }
         let label = clipped(label, 60);
-        let size = format!(r#"width="{:.1}" height="{:.1}""#, (to - from).max(1.0), bottom - top);
-        self.body.add(&format!(
-            r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#
-        ));
-        self.body.text(((from + 4.0).min(RIGHT - width([&label])), y), "small", &label);
+        let start = spans.first().map_or(LEFT, |(from, _)| from + 4.0);
+        self.body.text((start.min(RIGHT - width([&label])), y), "small", &label);
     }
 
     /// Allocates a row and returns its vertical centre.
@@ -219,7 +224,7 @@ fn has_markers(layout: &PlotLayout, part: &[Point]) -> bool {
 }
 
 /// Returns the escaped lines of `text`, wrapped at `columns` characters.
-fn wrapped(text: &str, columns: usize) -> Vec<String> {
+pub(super) fn wrapped(text: &str, columns: usize) -> Vec<String> {
     let words: Vec<_> = text.split(' ').map(|word| clipped(word, columns)).collect();
     fold(&words.join(" "), columns, 0)
 }
@@ -245,9 +250,8 @@ const SAMPLE: f64 = 48.0;
 const HEADLINE_COLUMNS: usize = 62;
 const TITLE_COLUMNS: usize = 36;
 const MAX_TITLE_LINES: usize = 4;
-const NOTE_COLUMNS: usize = 90;
-/// A command may hold a whole script.
-const MAX_NOTE_LINES: usize = 12;
+pub(super) const NOTE_COLUMNS: usize = 90;
+const MAX_COMMAND_COLUMNS: usize = 10 * NOTE_COLUMNS;
 /// The ticks divide the horizontal axis into at most this many parts.
 const MAX_X_STEPS: usize = 8;
 /// Curves with at most this many points also get markers.

@@ -17,7 +17,7 @@ use kvsim_sim::history::{
 };
 
 use super::{COLORS, INK, Svg, short};
-use crate::command::findings::Plot;
+use crate::command::findings::{Band, Plot};
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{PlotLayout, ProofDiagram};
 
@@ -93,10 +93,11 @@ impl TimeAxis {
         let to_seconds = |time: u64| (time - seconds_before * second) as f64 / second as f64;
         // `PlotLayout` chooses round numbers for the ticks. Give it a plot without curves, and the
         // history as its only band. It returns all positions as shares of the width.
-        let bands = vec![(to_seconds(first), to_seconds(last), String::new())];
+        let bands =
+            vec![Band { spans: vec![(to_seconds(first), to_seconds(last))], label: String::new() }];
         let layout = PlotLayout::new(&Plot { bands, ..Plot::default() }, MAX_AXIS_STEPS);
         let x = |share: f64| LEFT + share * (RIGHT - LEFT);
-        let (left, right, _) = layout.bands.first()?;
+        let (left, right) = layout.bands.first()?.spans.first()?;
         let ticks =
             layout.x_ticks.iter().map(|(share, label)| (x(*share), label.clone())).collect();
         Some(TimeAxis { first, last, left: x(*left), right: x(*right), ticks, label })

@@ -8,7 +8,8 @@ use kvsim_sim::api::AdminResult;
 use kvsim_sim::api::recording::{AsText, RecordedEvent, ShortKey};
 use kvsim_sim::cluster::Cluster;
 
-use crate::command::render::{TextStyle, clients_with_plots, sweep, text};
+use crate::command::findings::Findings;
+use crate::command::render::{TextStyle, clients_picture, clients_with_plots, sweep, text};
 use crate::command::{CommandResult, Response, escape};
 use crate::page::{self, svg};
 use crate::session::save::Drawing;
@@ -108,20 +109,21 @@ fn picture(response: &Response) -> Option<Picture> {
             drawn("the messages of the last `explain`", svg)
         }
         Response::Swept(report) => {
-            let findings = sweep::saved_findings(report);
+            let is_picture = true;
+            let findings = sweep::saved_findings(report, is_picture);
             if findings.plots.is_empty() {
                 return None;
             }
             drawn("the plot of the last `sweep`", svg::findings(&report.command, &findings))
         }
         Response::ClientsEnded(report) => {
-            let (_, plots) = clients_with_plots(report, TextStyle::default());
+            let Findings { headline, plots, remarks, .. } = clients_picture(report);
             if plots.is_empty() {
                 return None;
             }
             drawn(
                 "the plots of the last `clients --every`",
-                svg::plots("The clients over time", &plots, &[]),
+                svg::plots(&headline, &plots, &remarks),
             )
         }
         _ => return None,

@@ -15,9 +15,10 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::Simulation;
 use super::journal::command_texts;
 use super::replay::ReplayError;
+use crate::command::caveats::Caveats;
 use crate::command::execute::unreachable_level;
 use crate::command::measures::{MEASURES, Measure, Reading, Role};
-use crate::command::numbers::{counted, plural};
+use crate::command::numbers::counted;
 use crate::command::response::{ClusterSummary, Comparison, ReplayReport, SettingChange};
 use crate::command::settings::{self, Change, Override, SettingReport};
 use crate::command::{CommandError, CommandResult, Response, UsageError};
@@ -36,8 +37,13 @@ impl Simulation {
         let before = summary(self.cluster());
         let mut measures = measure(self.cluster());
         if config == *self.player.start {
-            let replayed =
-                ReplayReport { commands: 0, differences: 0, before, after: before, measures };
+            let replayed = ReplayReport {
+                commands: 0,
+                differences: 0,
+                after: before.clone(),
+                before,
+                measures,
+            };
             return Ok(Response::Replayed { change: report, replayed });
         }
 
@@ -55,15 +61,8 @@ impl Simulation {
         let replayed =
             ReplayReport { commands, differences: differences.len(), before, after, measures };
         report.effects.notes = first_differences(differences);
-        report.effects.notes.extend(too_few_nodes(self.cluster()));
         let ring = self.cluster().inspect().ring();
         report.effects.notes.extend(unreachable_level(&ring, self.cluster().config().levels));
-        if self.cluster().inspect().workload().is_unmeasured(self.cluster().now()) {
-            report.effects.notes.push(UNMEASURED_CLIENTS.to_owned());
-        }
-        if self.cluster().inspect().has_uncounted_losses() {
-            report.effects.notes.push(UNCOUNTED_LOSSES.to_owned());
-        }
         if let Some(directory) = &self.directory
             && had_written
         {
@@ -138,38 +137,28 @@ fn compared() -> Vec<&'static Measure> {
         measure.role == Role::Anomaly
             || matches!(measure.name, "goodput" | "error_share" | "p99" | "failed")
     };
+    MEASURES.iter().filter(is_compared).collect()
+}
+
+/// Takes those measures, as if nothing had changed.
+fn measure(cluster: &Cluster) -> Vec<Comparison> {
     let reading = Reading::of_whole_run(cluster);
     let compare = |measure: &'static Measure| {
         let value = measure.value(&reading);
         Comparison { measure, before: value, after: value }
     };
-    MEASURES.iter().filter(is_compared).map(compare).collect()
+    compared().into_iter().map(compare).collect()
 }
 
 fn summary(cluster: &Cluster) -> ClusterSummary {
     let ring = cluster.inspect().ring();
-    let workload = cluster.inspect().workload();
-    let sample = workload.whole_run(cluster.now()).map(|run| run.sample);
     ClusterSummary {
         nodes: ring.owners.len(),
         largest_share: ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max),
         keys: cluster.inspect().count(),
-        ended: sample.map_or(0, |sample| sample.successes + sample.failures),
-        waiting: workload.unfinished(),
+        waiting: cluster.inspect().workload().unfinished(),
+        caveats: Caveats::of_run(cluster).touching(&compared()),
     }
-}
-
-/// Returns a note if there are not enough nodes for all replicas of a key.
-fn too_few_nodes(cluster: &Cluster) -> Option<String> {
-    let nodes = cluster.members().len();
-    let replicas = usize::from(cluster.config().replicas);
-    if nodes >= replicas {
-        return None;
-    }
-    let [nodes, replicas] = [plural(nodes, "node"), plural(replicas, "replica")];
-    Some(format!(
-        "a key cannot have {replicas} on {nodes}; add more with `addnode` or `config nodes`"
-    ))
 }
 
 /// Keeps the first few notes on results that differ, and counts the others.
@@ -189,7 +178,3 @@ fn cannot_replay(error: ReplayError) -> CommandError {
 
 /// The maximum number of differing results to list.
 const MAX_DIFFERENCES: usize = 5;
-const UNMEASURED_CLIENTS: &str =
-    "the clients are not compared, because they have had no time after their start and warm-up";
-const UNCOUNTED_LOSSES: &str = "a node is down after a power loss, and the writes that it has \
-                                lost count only once it restarts";

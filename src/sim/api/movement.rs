@@ -37,7 +37,7 @@ use super::summary::{
 };
 use crate::api::{
     Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport,
-    RingChangeReport, RingPlan, StoredKeys,
+    ReplicaShortage, RingChangeReport, RingPlan, StoredKeys,
 };
 
 /// With fewer keys, the share that gets a new primary is mostly noise.
@@ -277,14 +277,12 @@ impl MoveTracker {
         report.lost_keys = Some(lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
 
-        let target = usize::from(topology.record().replicas);
         let members = &topology.record().members;
         let is_removal = members.iter().all(|member| !self.members.contains(member));
-        if is_removal && (1..target).contains(&members.len()) {
-            let replicas = counted(members.len(), "replica", "replicas");
-            report.notes.push(format!(
-                "each key has only {replicas} instead of {target}, because too few nodes are left"
-            ));
+        if is_removal
+            && let Some(shortage) = ReplicaShortage::of(members.len(), topology.record().replicas)
+        {
+            report.notes.push(format!("{shortage}, because too few nodes are left"));
         }
 
         // The remaining notes explain why the transfers do not add up to the copies that moved.
@@ -570,18 +568,13 @@ impl RingPlan {
             Some(member) => member.name.to_string(),
             None => String::new(),
         };
-        let mut report = tracker.with_transfers(PairReport::all(&moved, name_of), topology.epoch());
+        let report = tracker.with_transfers(PairReport::all(&moved, name_of), topology.epoch());
 
-        // Warn if some keys could not be listed. An empty ring has one range without owners, which
-        // hides no keys.
+        // An empty ring has one range without owners, which hides no keys.
         let are_all_down = |owners: &Replicas| {
             !owners.is_empty() && !owners.as_slice().iter().any(|node| is_up(*node))
         };
-        if topology.ring().ranges().any(|(_, owners)| are_all_down(owners)) {
-            let loss = if joins { "" } else { "; a key is lost if all its replicas are removed" };
-            let note = format!("these numbers leave out keys whose replicas are all down{loss}");
-            report.notes.push(note);
-        }
+        let has_unlisted_keys = topology.ring().ranges().any(|(_, owners)| are_all_down(owners));
 
         let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
             let loads = members.iter().map(|member| NodeLoad {
@@ -611,7 +604,16 @@ impl RingPlan {
             members,
             balance_before: balance_of(before, &stored.copies),
             balance_after: balance_of(&after, &copies_after),
+            shortage: ReplicaShortage::of(after.len(), topology.record().replicas),
+            has_unlisted_keys,
+            missing_copies: 0,
         })
+    }
+
+    /// Returns the names of the members that stay, and are down.
+    pub fn staying_down(&self) -> Vec<String> {
+        let down = self.members.iter().filter(|member| member.status == PlannedStatus::Down);
+        down.map(|member| member.id.clone()).collect()
     }
 
     /// Returns the bytes of keys and values that would move.

@@ -428,6 +428,34 @@ pub struct RingPlan {
     pub balance_after: (f64, f64),
     /// The node that would have the most copies for its fair share, if there are any.
     pub fullest_after: Option<String>,
+    /// The shortage on the new ring.
+    pub shortage: Option<ReplicaShortage>,
+    /// True if the numbers leave out keys, because all their replicas are down.
+    pub has_unlisted_keys: bool,
+    /// The copies that their senders lack, because they have missed a write.
+    pub missing_copies: u64,
+}
+
+/// A ring that has fewer nodes than a key should have replicas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub struct ReplicaShortage {
+    pub nodes: usize,
+    pub replicas: u8,
+}
+
+impl ReplicaShortage {
+    /// A ring without nodes has no keys that could lack a replica.
+    pub fn of(nodes: usize, replicas: u8) -> Option<ReplicaShortage> {
+        (1..usize::from(replicas)).contains(&nodes).then_some(ReplicaShortage { nodes, replicas })
+    }
+}
+
+impl std::fmt::Display for ReplicaShortage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let ReplicaShortage { nodes, replicas } = self;
+        let noun = if *nodes == 1 { "replica" } else { "replicas" };
+        write!(f, "each key has only {nodes} {noun} instead of {replicas}")
+    }
 }
 
 /// The data that one node would send or receive in a planned change.

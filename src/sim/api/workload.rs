@@ -30,7 +30,7 @@ mod keys;
 mod tests;
 mod timeline;
 
-pub use timeline::{FaultLog, FaultPeriod};
+pub use timeline::{FaultLog, FaultPeriod, MAX_FAULT_SPANS};
 
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Duration, Key, KeyChange, LimitError, Time, Value, parse_integer};
@@ -99,6 +99,8 @@ pub struct WorkloadRequest {
     /// Under [`Preset::Counter`], the number that this get has returned.
     counter: i64,
     pub(crate) arrived: Duration,
+    /// The time that its last attempt spent at a simulated coordinator.
+    pub(crate) at_coordinator: Option<Duration>,
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,
@@ -266,6 +268,7 @@ impl Workload {
             has_just_read: false,
             counter: 0,
             arrived,
+            at_coordinator: None,
             retries: 0,
             is_indeterminate: false,
             was_unanswered: false,
@@ -385,6 +388,11 @@ impl Workload {
         self.end(request, OpStatus::Ok, now);
     }
 
+    /// Counts a message between nodes, for a request that the report includes or not.
+    pub(crate) fn on_message(&mut self, is_measured: bool) {
+        self.timeline.on_message(is_measured);
+    }
+
     /// Fails a request that could not be sent in time.
     pub fn on_unsent(&mut self, request: &WorkloadRequest, now: Duration) {
         if self.is_measured(request) {
@@ -406,9 +414,9 @@ impl Workload {
     }
 
     fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
-        let WorkloadRequest { arrived, is_write, .. } = *request;
+        let WorkloadRequest { arrived, at_coordinator, is_write, .. } = *request;
         let took = now - arrived;
-        self.timeline.on_end(Ending { arrived, took, status, is_write });
+        self.timeline.on_end(Ending { arrived, took, at_coordinator, status, is_write });
         if !self.is_measured(request) {
             return;
         }
@@ -500,6 +508,8 @@ impl Workload {
                 Vec::new()
             },
             faults: Vec::new(),
+            faults_omitted_from: None,
+            shortage: None,
         }
     }
 }

@@ -30,8 +30,8 @@ use crate::api::{
     Availability, CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault,
     InFlightReport, KeyCount, LeaderReport, LeaderView, LogReport, MemberState, MemberViewReport,
     MembersReport, MetricsReport, NodeReport, Obstacles, OperationKind, OperationMetrics,
-    Reactions, RingPlan, RingReport, StatsReport, StatusReport, StoredKeys, TracedMessage,
-    VoterReport, WriteReport,
+    Reactions, ReplicaShortage, RingPlan, RingReport, StatsReport, StatusReport, StoredKeys,
+    TracedMessage, VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
 use crate::record::explain::event_report;
@@ -211,6 +211,20 @@ impl<'a> Inspector<'a> {
     pub fn has_uncounted_losses(&self) -> bool {
         let mut crashed = self.observers.checkers.acks.crash_snapshots.keys();
         crashed.any(|node| self.world.hosts.get(*node).is_some())
+    }
+
+    /// Returns true if a fault or a node has come or gone after the clients' trace had ended.
+    pub fn has_outlasted_trace(&self) -> bool {
+        self.workload.trace_end().is_some_and(|end| self.world.last_disturbance() > end)
+    }
+
+    pub fn replica_shortage(&self) -> Option<ReplicaShortage> {
+        self.world.replica_shortage()
+    }
+
+    /// Counts the bytes that the nodes have written to their logs, with those of compaction.
+    pub fn bytes_written(&self) -> u64 {
+        self.observers.metrics.bytes_written(self.world)
     }
 
     /// Returns everything that can keep a request or a ring change from succeeding.

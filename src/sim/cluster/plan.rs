@@ -12,7 +12,7 @@ use kvsim_core::types::{Key, NodeId};
 
 use super::admin::validate::joiner;
 use super::change::ChangeLog;
-use crate::api::summary::{ALL_REPLICAS, copies_by_node, down_note};
+use crate::api::summary::{ALL_REPLICAS, copies_by_node};
 use crate::api::{Error, RingPlan, StoredKeys};
 use crate::world::World;
 
@@ -37,7 +37,7 @@ pub(super) fn joins(
         let member = node::joiner(&planner.topology, name, weight, zone);
         planner.add_step(Change::Add(member.map_err(|why| world.hosts.rejected(why))?))?;
     }
-    Ok(planner.finish())
+    Ok(planner.steps)
 }
 
 pub(super) fn removals(
@@ -64,7 +64,7 @@ pub(super) fn removals(
         let change = node::removal(&planner.topology, &leavers, true, &health, keys);
         planner.add_step(change.map_err(|why| world.hosts.rejected(why))?)?;
     }
-    Ok(planner.finish())
+    Ok(planner.steps)
 }
 
 struct Planner<'a> {
@@ -73,38 +73,13 @@ struct Planner<'a> {
     /// The ring after the `steps`.
     topology: Topology,
     steps: Vec<RingPlan>,
-    /// The copies of the `steps` that their donors lack, because they have missed a write.
-    missing_copies: u64,
 }
 
 impl<'a> Planner<'a> {
     fn new(world: &'a World) -> Result<Planner<'a>, Error> {
         let topology = Topology::new(world.topology.record().clone());
         let stored = world.scan_keys()?;
-        Ok(Planner { world, stored, topology, steps: Vec::new(), missing_copies: 0 })
-    }
-
-    /// Returns the steps. The first one has the notes on how the real change may differ.
-    fn finish(mut self) -> Vec<RingPlan> {
-        let hosts = &self.world.hosts;
-        let staying = self.topology.record().members.iter();
-        let down: Vec<String> = staying
-            .filter(|member| hosts.contains(member.id) && hosts.is_down(member.id))
-            .map(|member| member.name.to_string())
-            .collect();
-        let effect = "the change may be refused, or take its data from other nodes";
-        let mut notes = down_note(&down, effect, effect);
-        if self.missing_copies > 0 {
-            notes.push(format!(
-                "the senders lack {} of these copies, so fewer may move; `repair` brings them",
-                self.missing_copies
-            ));
-        }
-
-        if let Some(first) = self.steps.first_mut() {
-            first.change.notes.append(&mut notes);
-        }
-        self.steps
+        Ok(Planner { world, stored, topology, steps: Vec::new() })
     }
 
     fn add_step(&mut self, change: Change) -> Result<(), Error> {
@@ -127,8 +102,8 @@ impl<'a> Planner<'a> {
             let mut values = holders.map(|holder| world.hosts.stored_value(*holder, key));
             values.find_map(Result::transpose).transpose()
         };
-        self.steps.push(RingPlan::new(&self.topology, &change, &self.stored, &is_up, &value_of)?);
-        self.missing_copies += missing.get();
+        let step = RingPlan::new(&self.topology, &change, &self.stored, &is_up, &value_of)?;
+        self.steps.push(RingPlan { missing_copies: missing.get(), ..step });
 
         let mut record = self.topology.record().clone();
         match change {

@@ -31,11 +31,12 @@ mod hot_keys;
 mod key_set;
 mod measurement;
 mod memory;
+mod operations;
 mod trace;
 
 use std::collections::BTreeMap;
 
-use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Diagnostic, Duration, Key, NodeId, Time, Token, Version};
@@ -44,6 +45,7 @@ use self::hot_keys::KeyCounter;
 use self::key_set::KeySet;
 use self::measurement::fills_cache;
 pub use self::measurement::{Measurement, ReadCounts};
+use self::operations::OwnOperations;
 pub use self::trace::Trace;
 use super::observers::Observers;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
@@ -77,18 +79,27 @@ pub struct WorkloadState {
     last_run: Option<Measurement>,
     /// The last `advance` of the last run.
     last_advance: Option<Measurement>,
-    /// The increments of the last run, once it has ended.
-    increments: Option<Increments>,
+    /// The report of the last run, and the time of its end.
+    last_report: Option<(ClientsReport, Time)>,
     /// The reads that no simulated client has sent.
     other_reads: ReadCounts,
+    /// The messages between nodes for the requests that were sent while no clients ran.
+    other_messages: u64,
 }
 
 impl WorkloadState {
-    /// Counts a message if it is the write-back of a read.
+    /// Counts a message that serves a request.
     pub(super) fn on_send(&mut self, envelope: &Envelope) {
-        if let Some(clients) = &mut self.running
-            && let Body::Request(Request::Put { origin: Origin::ReadRepair, .. }) = envelope.body
-        {
+        let RequestId::Task { operation, .. } = envelope.request_id else { return };
+        let is_counted = envelope.travels() && operation != OperationId::BACKGROUND;
+        let Some(clients) = &mut self.running else {
+            self.other_messages += u64::from(is_counted);
+            return;
+        };
+        if is_counted && let Some(is_measured) = clients.operations.is_measured(operation) {
+            clients.workload.on_message(is_measured);
+        }
+        if let Body::Request(Request::Put { origin: Origin::ReadRepair, .. }) = envelope.body {
             clients.write_backs += 1;
         }
     }
@@ -158,7 +169,7 @@ impl WorkloadState {
         self.runs += 1;
         self.last_run = None;
         self.last_advance = None;
-        self.increments = None;
+        self.last_report = None;
         let clients = self.running.insert(SimulatedClients {
             workload,
             rng: world.streams.stream(&format!("clients {}", self.runs)),
@@ -170,6 +181,7 @@ impl WorkloadState {
             reads: ReadCounts::default(),
             advance: None,
             waiting: BTreeMap::new(),
+            operations: OwnOperations::default(),
             scheduled_turns: 0,
             write_backs: 0,
             cleared_before: world.topology.record().cleared_before,
@@ -229,9 +241,20 @@ impl WorkloadState {
         }
     }
 
-    /// Returns true if there is a run of which no time was measured, as during its warm-up.
-    pub fn is_unmeasured(&self, now: Time) -> bool {
-        self.runs > 0 && self.whole_run(now).is_none()
+    /// Returns the report of the last run. While it lasts, that has only what describes the
+    /// [whole run](WorkloadState::whole_run).
+    pub fn report_so_far(&self, now: Time) -> Option<ClientsReport> {
+        let Some(clients) = &self.running else {
+            return self.last_report.as_ref().map(|(report, _)| report.clone());
+        };
+        let sample = clients.measurement(now).map(|measurement| measurement.sample);
+        Some(ClientsReport { sample, ..clients.report(now) })
+    }
+
+    /// Returns the time at which the last run has ended, if it followed a trace.
+    pub(super) fn trace_end(&self) -> Option<Time> {
+        let (report, end) = self.last_report.as_ref()?;
+        report.options.trace_reads.map(|_| *end)
     }
 
     /// Returns the last `advance` in which the clients of the last run ran. Without such an
@@ -251,9 +274,14 @@ impl WorkloadState {
         if self.runs == 0 { Some(self.other_reads) } else { None }
     }
 
+    /// Returns the messages between nodes for all requests of the session, unless clients have run.
+    pub fn own_messages(&self) -> Option<u64> {
+        if self.runs == 0 { Some(self.other_messages) } else { None }
+    }
+
     /// Returns the increments of the last run, if it had counters and has ended.
     pub fn increments(&self) -> Option<Increments> {
-        self.increments
+        self.last_report.as_ref()?.0.increments
     }
 
     pub(super) fn begin_advance(&mut self, now: Time) {
@@ -327,6 +355,7 @@ impl WorkloadState {
             cache: CacheMode::Fill,
         };
 
+        clients.operations.begin(clients.workload.is_measured(&request));
         let token = key.as_ref().ok().map(Key::token);
         let to_send = key.map(|key| KeyRequest { key, action, options }).map_err(Error::from);
         Some((Attempt { request, token, node, travel }, to_send))
@@ -341,6 +370,7 @@ impl WorkloadState {
         started: Result<OperationId, Error>,
     ) {
         let Some(clients) = &mut self.running else { return };
+        clients.operations.on_started(started.as_ref().ok().copied());
         match started {
             Ok(id) => {
                 clients.waiting.insert(id, attempt);
@@ -371,7 +401,8 @@ impl WorkloadState {
             self.count_read(id, read, fills_cache(world, read));
         }
         let Some(clients) = &mut self.running else { return false };
-        let Some(attempt) = clients.waiting.remove(&id) else { return false };
+        let Some(mut attempt) = clients.waiting.remove(&id) else { return false };
+        attempt.request.at_coordinator = Some(took);
 
         let began = world.now - took;
         clients.end_attempt(world, observers, attempt, answer.as_ref(), began);
@@ -411,8 +442,8 @@ impl WorkloadState {
         self.last_sample = clients.workload.take_sample(took);
         self.last_advance = clients.end_advance(world.now).or(self.last_advance);
 
-        let mut report = clients.workload.report(took);
-        report.stale = Some(clients.reads.stale);
+        let mut report = clients.report(world.now);
+        report.shortage = world.replica_shortage();
         let was_cleared = world.topology.record().cleared_before != clients.cleared_before;
         if let Some(increments) = &mut report.increments
             && !was_cleared
@@ -432,21 +463,20 @@ impl WorkloadState {
             report.existing_keys = Some(report.options.keys + clients.other_keys.len() as u64);
         }
         report.preloaded = Some(clients.preloaded);
-        report.cache = Some(clients.reads.cache);
         report.hot_keys = clients.key_counter.hot_keys(|key| {
             let primary = world.topology.replicas(key.token()).as_slice().first()?;
             Some(world.hosts.name(*primary))
         });
         report.stopped_by = clients.trace_error;
         report.total.busiest = clients.busiest;
-        if let (Some(faults), Some(last)) = (observers.faults.take(), report.intervals.last()) {
-            report.faults = faults.until(last.to);
+        if let Some(faults) = observers.faults.take() {
+            faults.add_to(&mut report);
         }
 
         let began = clients.workload.started + report.total.from;
         self.last_run =
             report.sample.map(|sample| Measurement { began, sample, reads: clients.reads });
-        self.increments = report.increments;
+        self.last_report = Some((report.clone(), world.now));
         self.ended = Some(report);
     }
 }
@@ -471,6 +501,7 @@ struct SimulatedClients {
     rng: Rng,
     /// The attempts that have no answer yet.
     waiting: BTreeMap<OperationId, Attempt>,
+    operations: OwnOperations,
     scheduled_turns: usize,
     /// The number of puts that read repair has sent.
     write_backs: u64,
@@ -556,6 +587,11 @@ impl SimulatedClients {
             self.schedule_arrival(world, rate);
         }
         Some(request)
+    }
+
+    fn report(&self, now: Time) -> ClientsReport {
+        let report = self.workload.report(now.since(self.workload.started));
+        ClientsReport { stale: Some(self.reads.stale), cache: Some(self.reads.cache), ..report }
     }
 
     /// Returns the run so far, without its warm-up.

@@ -35,6 +35,8 @@ pub(crate) struct Metrics {
     late_answers: u64,
     /// The hint counts of processes that have ended.
     pub(crate) hints_of_gone: HintCounts,
+    /// The bytes that those processes have written to their WALs.
+    bytes_written_by_gone: u64,
     repairs: RepairCounts,
     /// The puts with which simulated clients have written their keys before they started.
     pub(crate) preload: OpStats,
@@ -70,6 +72,10 @@ impl Sink for Metrics {
             Observation::Received(node) => self.on_received(world, node),
             // The metrics cover the whole session, so the hint counts must outlive the process.
             Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
+            Observation::ProcessEnding(node) => {
+                let store = world.hosts.store(node);
+                self.bytes_written_by_gone += store.map_or(0, |store| store.bytes_written());
+            }
             Observation::ChangeEnded {
                 origin, outcome: ChangeOutcome::Complete(moved), ..
             } if origin.is_repair() => self.count_repair(moved),
@@ -176,6 +182,12 @@ impl Metrics {
             cache_hits: stores.iter().map(|store| store.counters.cache_hits).sum(),
             cache_misses: stores.iter().map(|store| store.counters.cache_misses).sum(),
         }
+    }
+
+    /// Counts the bytes that all processes have written to their WALs.
+    pub(crate) fn bytes_written(&self, world: &World) -> u64 {
+        let stores = world.hosts.processes().map(|(_, process)| process.replica().store());
+        self.bytes_written_by_gone + stores.map(|store| store.bytes_written()).sum::<u64>()
     }
 
     /// Returns the hint counts of all processes, including those that have ended.

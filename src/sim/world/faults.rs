@@ -841,6 +841,11 @@ impl World {
         disturbances
     }
 
+    /// Returns the last time at which a fault has changed, or a process has started or ended.
+    pub(crate) fn last_disturbance(&self) -> Time {
+        self.faults.last_change.max(self.faults.last_disruption)
+    }
+
     /// Returns the time since which no fault has changed and no slow commit has run. Returns `None`
     /// while the network is unreliable or corrupts gossip.
     pub fn network_sound_since(&self) -> Option<Time> {

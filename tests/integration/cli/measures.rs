@@ -297,3 +297,46 @@ fn help_lists_every_measure() {
         assert_eq!(replies[0]["measures"][index]["sentence"], measure.sentence);
     }
 }
+
+#[test]
+fn coordinator_sees_the_gain_of_hedging() {
+    let p99s = |hedge| {
+        let script = format!(
+            "fill 100; config hedge {hedge}; latency mix:99%const:1+1%const:100; \
+             clients --rate 2000 --mix 100/0; advance 2s"
+        );
+        let (cluster, _) = after(&script);
+        let reading = Reading::of_whole_run(&cluster);
+        ["coordinator_p99", "p99"].map(|name| find(name).unwrap().value(&reading).unwrap() / 1e3)
+    };
+    let ([unhedged, _], [hedged, at_client]) = (p99s("off"), p99s("5ms"));
+    assert!(unhedged > 40.0 && hedged < 10.0 && at_client > 100.0, "{unhedged} {hedged}");
+}
+
+#[test]
+fn messages_are_those_of_the_clients_requests() {
+    // The coordinator is a replica, and sends a write to the two others, which both reply.
+    assert_eq!(measure("messages_per_request", "put a 1; put b 2; advance 1s"), Some(4.0));
+    // Neither the preload, the warm-up nor the user's requests count.
+    for (flags, expected) in [("--mix 0/100", 4.0), ("--mix 100/0 --consistency all", 4.0)] {
+        let script = format!("clients {flags} --keys 9 --warmup 1s --for 3s; advance 2s; fill 900");
+        let messages = measure("messages_per_request", &script).unwrap();
+        assert!((messages - expected).abs() < 0.03, "{flags}: {messages}");
+    }
+}
+
+#[test]
+fn bytes_written_include_compaction_and_outlast_a_restart() {
+    let written = |script: &str| measure("bytes_written", script).unwrap();
+    let (idle, filled) = (written("clock"), written("fill 100"));
+    assert!(filled > idle + 3.0 * 100.0 * "key1value1".len() as f64);
+    assert!(written("fill 100; kill all") >= filled);
+
+    // With few keys, compaction finds almost nothing to copy.
+    let [few, many] = [10, 1_000].map(|keys| {
+        written(&format!(
+            "clients --rate 500 --mix 0/100 --keys {keys} --value-size 10KB --for 10s"
+        ))
+    });
+    assert!(many > 1.1 * few, "{few} {many}");
+}

@@ -139,8 +139,8 @@ fn plan_says_why_the_change_may_differ() {
         output.lines().find(|line| line.contains("total")).map(str::to_owned).unwrap()
     };
 
-    assert!(text(&plan(missed).stdout).contains("the senders lack"));
+    assert!(text(&plan(missed).stdout).contains("The senders lack"));
     assert_eq!(total(missed), total("fill 200"));
     assert!(text(&plan("fill 200; kill node1").stdout).contains("the change may be refused"));
-    assert!(!text(&plan("fill 200").stdout).contains("note"));
+    assert!(!text(&plan("fill 200").stdout).contains(", so "));
 }

@@ -112,7 +112,7 @@ fn csv_has_a_row_for_each_run() {
     let measures = ["p50_virtual_us", "no_quorum_share_percent", "error_share_percent"];
     let ends = measures.map(|name| format!("{name}_ci_low,{name}_ci_high")).join(",");
     let expected = format!(
-        "latency,seed,{},{ends}\nconst:1,1,,100,,,,,,,\n\"pareto:1,2\",1,,100,,,,,,,\n",
+        "latency,seed,{},{ends},caveats\nconst:1,1,,100,,,,,,,,\n\"pareto:1,2\",1,,100,,,,,,,,\n",
         measures.join(",")
     );
     assert_eq!(text(&output.stdout), expected);
@@ -187,7 +187,7 @@ fn default_table_has_what_differs() {
     let noise = text(&sweep("--vary key a b", script).stdout);
     assert!(noise.contains("No outcome of `help measures` differs by more than"), "{noise}");
 
-    let levels = table("--vary write 1 3", "clients --keys 9 --mix 0/100; advance 1s");
+    let levels = table("--vary write 1 3", "clients --keys 9 --mix 0/100; advance 11s");
     assert!(levels.contains("p999") && !levels.contains("write_p50"), "{levels}");
     assert!(!levels.contains("goodput"), "{levels}");
 }

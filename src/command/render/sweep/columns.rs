@@ -3,10 +3,11 @@
 use distrs::StudentsT;
 
 use crate::command::measures::{Measure, Role, Unit};
-use crate::command::numbers::{grouped, plural, significant};
+use crate::command::numbers::{counted, grouped, plural, significant};
 use crate::command::sweep::SweepReport;
 
 /// The results of one measure.
+#[derive(Clone)]
 pub(super) struct Column {
     pub measure: &'static Measure,
     /// One for each combination, unless none of its runs had data.
@@ -23,6 +24,8 @@ pub(super) struct Summary {
     noise: f64,
     /// The number of runs that had data.
     runs: usize,
+    /// The number of those whose value was above zero.
+    nonzero_runs: usize,
 }
 
 impl Column {
@@ -120,9 +123,23 @@ impl Column {
         if summary.runs < seeds {
             details.push(plural(summary.runs, "seed"));
         }
+        details.extend(self.how_often(row));
 
         let mean = self.shown(summary.mean);
         if details.is_empty() { mean } else { format!("{mean} ({})", details.join(", ")) }
+    }
+
+    /// Returns a text such as `in 3 of 20 runs`, if the column counts harm that only some runs of a
+    /// row had. The same mean may stand for rare, large losses or for a small one in every run.
+    pub fn how_often(&self, row: usize) -> Option<String> {
+        let is_harm = self.measure.role == Role::Anomaly
+            || matches!(self.measure.name, "no_copy_share" | "no_quorum_share");
+        let is_mixed = |summary: &Summary| (1..summary.runs).contains(&summary.nonzero_runs);
+        let Summary { runs, nonzero_runs, .. } = self.cells[row]?;
+        let is_news = is_harm && nonzero_runs > 0 && self.cells.iter().flatten().any(is_mixed);
+        is_news.then(|| {
+            format!("in {} of {}", grouped(nonzero_runs as u64), counted(runs as u64, "run"))
+        })
     }
 
     /// Formats a value. A count of 3 is not `3.00`.
@@ -140,10 +157,11 @@ impl Summary {
         let least = values.iter().copied().reduce(f64::min)?;
         let most = values.iter().copied().reduce(f64::max)?;
         let runs = values.len();
+        let nonzero_runs = values.iter().filter(|value| **value > 0.0).count();
         // Rounding errors must not put the mean of equal values beside them.
         let mean = (values.iter().sum::<f64>() / runs as f64).clamp(least, most);
         if runs == 1 {
-            return Some(Summary { mean, interval: None, noise: 0.0, runs });
+            return Some(Summary { mean, interval: None, noise: 0.0, runs, nonzero_runs });
         }
 
         let freedom = (runs - 1) as f64;
@@ -156,7 +174,7 @@ impl Summary {
         // With few seeds the interval is far wider than their spread, and would hide a difference
         // that every seed shows.
         let noise = half_width.min(deviation);
-        Some(Summary { mean, interval: Some(interval), noise, runs })
+        Some(Summary { mean, interval: Some(interval), noise, runs, nonzero_runs })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The results of a sweep for programs: one record for each run, in CSV or JSON.
 //!
 //! A record has the varied values, the seed, and each measure. Then come the ends of each measure's
-//! confidence interval, which the runs of one combination share.
+//! confidence interval, which the runs of one combination share, and last the run's caveats.
 
 use serde_json::{Map, Value, json};
 
@@ -28,6 +28,7 @@ pub(crate) fn csv(report: &SweepReport) -> Vec<u8> {
         let fields = record.into_iter().map(|value| match value {
             Value::Null => String::new(),
             Value::String(text) => cell(text),
+            Value::Object(caveats) => caveats.keys().cloned().collect::<Vec<_>>().join(" "),
             number => number.to_string(),
         });
         writer.write_record(fields).expect("all rows have the same length");
@@ -41,7 +42,7 @@ fn field_names(report: &SweepReport) -> Vec<String> {
 
     let mut names: Vec<_> = report.sweep.varied.iter().map(|varied| varied.name.clone()).collect();
     names.push("seed".to_owned());
-    for mut name in fields.iter().cloned().chain(ends) {
+    for mut name in fields.iter().cloned().chain(ends).chain(["caveats".to_owned()]) {
         // A varied name, such as `nodes`, may be that of a measure too.
         while names.contains(&name) {
             name += "_measured";
@@ -55,6 +56,7 @@ fn field_names(report: &SweepReport) -> Vec<String> {
 fn records(report: &SweepReport) -> impl Iterator<Item = Vec<Value>> {
     let combinations = report.sweep.combinations();
     let columns = Column::all(report);
+    let measures = report.sweep.measures();
     report.runs.iter().map(move |run| {
         let typed = combinations[run.combination].iter();
         let mut record: Vec<Value> = typed
@@ -67,6 +69,7 @@ fn records(report: &SweepReport) -> impl Iterator<Item = Vec<Value>> {
             let (low, high) = interval.unzip();
             record.extend([measured(low), measured(high)]);
         }
+        record.push(run.caveats.touching(&measures).json());
         record
     })
 }

@@ -18,6 +18,7 @@ use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::storage::record::{self, SegmentHeader, TRAILER_BYTES};
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
+use crate::types::sync::atomic::Ordering;
 
 /// A compacted segment that is being written.
 ///
@@ -99,6 +100,7 @@ impl Wal {
         compaction.flush()?;
         let CompactionWriter { inputs, reader, output, file, moved, .. } = compaction;
         drop(reader);
+        self.bytes_written.fetch_add(output.bytes.into(), Ordering::Relaxed);
         // The rename replaces the first input, so the output must be durable before it.
         file.sync().map_err(|error| StorageError::writing(&output.name, &error))?;
 

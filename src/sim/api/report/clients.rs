@@ -4,7 +4,7 @@ use kvsim_core::error::Error;
 use kvsim_core::types::{Diagnostic, Duration, Level, named_enum};
 use serde::Serialize;
 
-use super::{OperationMetrics, fields};
+use super::{OperationMetrics, ReplicaShortage, fields};
 
 /// The maximum request rate, per second. At this rate the simulation runs at about real time.
 pub const MAX_RATE: usize = 100_000;
@@ -207,6 +207,12 @@ pub struct ClientsReport {
     /// The faults and ring changes during those intervals.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<FaultSpan>,
+    /// The start of the first fault for which `faults` had no room.
+    #[serde(skip)]
+    pub faults_omitted_from: Option<Duration>,
+    /// The shortage of a simulated cluster at the end of the run.
+    #[serde(skip)]
+    pub shortage: Option<ReplicaShortage>,
 }
 
 impl ClientsReport {
@@ -277,6 +283,12 @@ pub struct ClientsSample {
     /// Those of the writes.
     #[serde(skip)]
     pub writes: Latencies,
+    /// Those of their last attempts, as simulated coordinators saw them.
+    #[serde(skip)]
+    pub at_coordinator: Latencies,
+    /// The messages between simulated nodes that the attempts have caused.
+    #[serde(skip)]
+    pub messages: u64,
 }
 
 /// The requests that a warm-up has left in flight.
@@ -319,6 +331,11 @@ impl ClientsSample {
     /// Returns the [timely successes](ClientsSample::timely_successes) per second.
     pub fn goodput(&self) -> f64 {
         per_second(self.timely_successes(), self.ran)
+    }
+
+    /// Returns true if the requests came near the simulated clients' limit, [`MAX_RATE`].
+    pub fn is_at_client_limit(&self) -> bool {
+        per_second(self.successes + self.failures, self.ran) >= 0.95 * MAX_RATE as f64
     }
 
     /// Returns the attempts per second.
@@ -445,11 +462,6 @@ impl LoadInterval {
     /// Returns the successes per second.
     pub fn goodput(&self) -> f64 {
         self.per_second(self.successes)
-    }
-
-    /// Returns true if the offered load is near the simulated clients' limit, [`MAX_RATE`].
-    pub fn is_at_client_limit(&self) -> bool {
-        self.per_second(self.offered) >= 0.95 * MAX_RATE as f64
     }
 }
 

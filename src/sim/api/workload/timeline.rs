@@ -15,7 +15,7 @@
 use kvsim_core::types::{Duration, Time};
 
 use crate::api::report::{
-    ClientsSample, FaultSpan, FromWarmup, Latencies, LoadInterval, NodeUtilisation,
+    ClientsReport, ClientsSample, FaultSpan, FromWarmup, Latencies, LoadInterval, NodeUtilisation,
 };
 use crate::api::stats::{OpStats, OpStatus};
 
@@ -56,6 +56,8 @@ pub enum Sampler {
 pub(super) struct Ending {
     pub arrived: Duration,
     pub took: Duration,
+    /// The part of that time which its last attempt spent at a simulated coordinator.
+    pub at_coordinator: Option<Duration>,
     pub status: OpStatus,
     pub is_write: bool,
 }
@@ -66,18 +68,24 @@ struct Tally {
     from: Duration,
     reads: OpStats,
     writes: OpStats,
+    at_coordinator: OpStats,
     attempts: u64,
+    messages: u64,
     late_successes: u64,
     from_warmup: FromWarmup,
 }
 
 impl Tally {
-    fn add(&mut self, Ending { took, status, is_write, .. }: Ending, is_late: bool) {
+    fn add(&mut self, ending: Ending, is_late: bool) {
+        let Ending { took, at_coordinator, status, is_write, .. } = ending;
         let stats = if is_write { &mut self.writes } else { &mut self.reads };
         if status != OpStatus::Ok {
             return stats.ended(status, None);
         }
         stats.ended(status, Some(took));
+        if at_coordinator.is_some() {
+            self.at_coordinator.ended(status, at_coordinator);
+        }
         if is_late {
             self.late_successes += 1;
         }
@@ -97,6 +105,8 @@ impl Tally {
             latencies: latencies(&all),
             reads: latencies(&self.reads),
             writes: latencies(&self.writes),
+            at_coordinator: latencies(&self.at_coordinator),
+            messages: self.messages,
         }
     }
 }
@@ -148,6 +158,15 @@ impl Timeline {
         if self.is_measured(arrived) {
             self.total.attempts += 1;
         }
+    }
+
+    /// Counts a message between nodes, for a request that [`is_measured`](Timeline::is_measured) or
+    /// not.
+    pub fn on_message(&mut self, is_measured: bool) {
+        for sample in &mut self.samples {
+            sample.messages += 1;
+        }
+        self.total.messages += u64::from(is_measured);
     }
 
     /// Counts the end of a request. Only the latency of a success is kept.
@@ -274,21 +293,34 @@ fn latencies(successes: &OpStats) -> Latencies {
 pub struct FaultLog {
     started: Time,
     periods: Vec<FaultPeriod<Duration>>,
+    /// The start of the first fault for which there was no room.
+    omitted_from: Option<Duration>,
 }
 
 impl FaultLog {
     /// Returns an empty log for a run that has `started` at this time of the driver's clock.
     pub fn new(started: Time) -> FaultLog {
-        FaultLog { started, periods: Vec::new() }
+        FaultLog { started, periods: Vec::new(), omitted_from: None }
     }
 
     /// Records the faults that are active from `now`, on the driver's clock.
     pub fn update(&mut self, now: Time, faults: Vec<String>) {
-        FaultPeriod::update(&mut self.periods, now.since(self.started), faults);
+        let (now, active) = (now.since(self.started), faults.len());
+        FaultPeriod::update(&mut self.periods, now, faults);
+        if self.periods.iter().filter(|period| period.to.is_none()).count() < active {
+            self.omitted_from.get_or_insert(now);
+        }
+    }
+
+    /// Adds the faults to a report that has intervals.
+    pub fn add_to(&self, report: &mut ClientsReport) {
+        let Some(end) = report.intervals.last().map(|last| last.to) else { return };
+        report.faults = self.until(end);
+        report.faults_omitted_from = self.omitted_from.filter(|from| *from < end);
     }
 
     /// Returns the time span of each fault, cut off at the time `end` of the run.
-    pub fn until(&self, end: Duration) -> Vec<FaultSpan> {
+    pub(super) fn until(&self, end: Duration) -> Vec<FaultSpan> {
         let spans = self.periods.iter().map(|period| FaultSpan {
             fault: period.fault.clone(),
             from: period.from,
@@ -323,7 +355,7 @@ impl<T: Copy> FaultPeriod<T> {
             }
         }
 
-        faults.truncate(MAX_SPANS.saturating_sub(periods.len()));
+        faults.truncate(MAX_FAULT_SPANS.saturating_sub(periods.len()));
         for fault in faults {
             periods.push(FaultPeriod { fault, from: now, to: None });
             has_changed = true;
@@ -332,5 +364,5 @@ impl<T: Copy> FaultPeriod<T> {
     }
 }
 
-/// The maximum number of periods that are kept: far more than a picture can show.
-const MAX_SPANS: usize = 1_000;
+/// The maximum number of periods that are kept: more than a picture can tell apart.
+pub const MAX_FAULT_SPANS: usize = 1_000;
