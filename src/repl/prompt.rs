@@ -11,12 +11,12 @@
 use std::io::{self, IsTerminal};
 
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, ErrorCode};
+use kvsim_core::types::{Diagnostic, Duration, ErrorCode};
 use rustyline::error::ReadlineError;
 
 use super::driver::Driver;
 use super::editor::{LineEditor, PROMPT, state_file, typed_in};
-use super::{Flow, Printer, Repl, ReplError, SessionStatus, lessons, signal};
+use super::{Flow, OutputFormat, Printer, Repl, ReplError, SessionStatus, lessons, signal};
 use crate::command::CommandResult;
 use crate::session::input::LostStep;
 
@@ -30,7 +30,8 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     let history_file = if repl.is_ephemeral { None } else { state_file("history") };
     let has_color = repl.console.output.style().color;
     let editor = LineEditor::for_prompt(has_color, history_file, repl.console.interrupt.clone())?;
-    let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };
+    let is_driven = repl.console.output.format == OutputFormat::Json && !io::stdin().is_terminal();
+    let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true, is_driven };
     repl.remember_solved_lessons();
     offer_next_lesson(repl);
 
@@ -64,11 +65,14 @@ struct Prompt {
     editor: LineEditor,
     paste: Paste,
     shows_tips: bool,
+    /// True if a program writes the lines, and waits for an object after each. It would never see a
+    /// question.
+    is_driven: bool,
 }
 
 impl Driver for Prompt {
     fn editor(&mut self) -> Option<&mut LineEditor> {
-        Some(&mut self.editor)
+        (!self.is_driven).then_some(&mut self.editor)
     }
 
     fn show(
@@ -109,7 +113,12 @@ impl Prompt {
                 Err(ReadlineError::Interrupted) => {}
                 Err(ReadlineError::Eof) => return Ok(None),
                 Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                    repl.console.output.note(NOT_UTF8);
+                    if self.is_driven {
+                        let error = Diagnostic::new(ErrorCode::Usage, NOT_UTF8);
+                        repl.console.output.failure(None, &error.into(), None)?;
+                    } else {
+                        repl.console.output.note(NOT_UTF8);
+                    }
                     // The line may have been a step of a transaction, which then must not commit.
                     repl.lose_input(LostStep::from_line(
                         "a line that is not UTF-8",

@@ -296,6 +296,9 @@ fn program_can_drive_a_session_line_by_line() {
         ("incr a", Some("incr"), Some("KV-E137")),
         ("kill node9", Some("kill"), Some("KV-E133")),
         ("load missing.tsv", Some("load"), Some("KV-E402")),
+        // Nobody would see a question.
+        ("reset", Some("reset"), Some("KV-E401")),
+        ("put caf\u{e9} 1", None, Some("KV-E401")),
         ("source two.kvsim", Some("source"), None),
         ("source missing.kvsim", Some("source"), Some("KV-E402")),
         ("clients --keys 5 --for 100ms", Some("clients"), None),
@@ -308,7 +311,8 @@ fn program_can_drive_a_session_line_by_line() {
         ("put a 2", Some("put"), Some("KV-E202")),
         ("exit", Some("exit"), None),
     ] {
-        writeln!(input, "{line}").unwrap();
+        let latin1: Vec<u8> = line.chars().chain(['\n']).map(|it| it as u8).collect();
+        input.write_all(&latin1).unwrap();
         let answer = loop {
             let object = objects.next().unwrap();
             if object["unsolicited"] != true {

@@ -70,10 +70,7 @@ fn live_json_output_matches_simulation() {
         assert_eq!(answered, expected);
     }
     assert_eq!(answered.len(), expected.len());
-
-    let (expected, refused) = (answers(&simulated.stderr), answers(&live.stderr));
-    assert!(expected.len() > 5, "{}", expected.len());
-    assert_eq!(refused, expected);
+    assert!(expected.iter().filter(|answer| answer["ok"] == false).count() > 5);
 }
 
 #[test]
