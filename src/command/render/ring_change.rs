@@ -120,17 +120,19 @@ fn one_step(out: &mut TextWriter, plan: &RingPlan) {
     }
 
     movement(out, &plan.change, "Would move");
-    if plan.change.copies > 0 {
-        if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
-            out.line(&format!(
-                "Of {} in all, {} would send the most ({}), and {} receive the most ({}).",
-                bytes(plan.bytes()),
-                sender.id,
-                bytes(sender.bytes),
-                receiver.id,
-                bytes(receiver.bytes)
-            ));
-        }
+    if plan.change.copies > 0
+        && let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver())
+    {
+        out.line(&format!(
+            "Of {} in all, {} would send the most ({}), and {} receive the most ({}).",
+            bytes(plan.bytes()),
+            sender.id,
+            bytes(sender.bytes),
+            receiver.id,
+            bytes(receiver.bytes)
+        ));
+    }
+    if plan.change.copies > 0 && plan.fullest_after.is_some() {
         let (_spread, before) = plan.balance_before;
         let (_spread, after) = plan.balance_after;
         out.line(&format!(

@@ -143,4 +143,8 @@ fn plan_says_why_the_change_may_differ() {
     assert_eq!(total(missed), total("fill 200"));
     assert!(text(&plan("fill 200; kill node1").stdout).contains("the change may be refused"));
     assert!(!text(&plan("fill 200").stdout).contains(", so "));
+
+    // No node that stays can be asked for its load.
+    let output = run("fill 10; kill node1; plan removenode node2", &["--nodes", "2"]);
+    assert!(output.status.success() && !text(&output.stdout).contains("fullest"), "{output:?}");
 }
