@@ -328,7 +328,8 @@ pub static MEASURES: &[Measure] = &[
         name: "messages_per_request",
         unit: Unit::Ratio,
         sentence: "The messages between nodes for each request of the clients, or of yours if none \
-                   have run. Resends, retries and read repair count. Hints and gossip do not.",
+                   have run. Resends, retries and read repair count. Hints and gossip do not, nor \
+                   do replies that are still due at the end, so `advance` after a few requests.",
         label: "messages for each request",
         role: Role::OnRequest,
         period: Period::Clients,
@@ -344,7 +345,7 @@ pub static MEASURES: &[Measure] = &[
             "bytes_written",
             "bytes written to the logs",
             "The bytes that all nodes have written to their logs, with those that compaction wrote \
-             again.",
+             again, but without the clients' preload.",
             |run| Some(run.cluster.inspect().bytes_written() as f64),
         )
     },

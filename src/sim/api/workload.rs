@@ -100,7 +100,7 @@ pub struct WorkloadRequest {
     counter: i64,
     pub(crate) arrived: Duration,
     /// The time that its last attempt spent at a simulated coordinator.
-    pub(crate) at_coordinator: Option<Duration>,
+    at_coordinator: Option<Duration>,
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,
@@ -109,6 +109,12 @@ pub struct WorkloadRequest {
 }
 
 impl WorkloadRequest {
+    /// Takes the time that a coordinator `took`. Both halves of a read-modify-write count.
+    pub(crate) fn note_time_at_coordinator(&mut self, took: Duration) {
+        let read = self.at_coordinator.filter(|_| self.has_just_read);
+        self.at_coordinator = Some(read.unwrap_or_default() + took);
+    }
+
     /// Returns the status that the request has if it ends with this answer.
     pub(crate) fn status_after(&self, answer: Result<&OpReport, &Error>) -> OpStatus {
         match answer {

@@ -222,9 +222,11 @@ impl<'a> Inspector<'a> {
         self.world.replica_shortage()
     }
 
-    /// Counts the bytes that the nodes have written to their logs, with those of compaction.
+    /// Counts the bytes that the nodes have written to their logs, with those of compaction, but
+    /// without the clients' preload.
     pub fn bytes_written(&self) -> u64 {
-        self.observers.metrics.bytes_written(self.world)
+        let metrics = &self.observers.metrics;
+        metrics.bytes_written(self.world) - metrics.preloaded_bytes
     }
 
     /// Returns everything that can keep a request or a ring change from succeeding.

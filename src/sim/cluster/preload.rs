@@ -54,7 +54,9 @@ impl Cluster {
         let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
         let level = options.level.unwrap_or(self.world.config.levels.write);
         let put = |now| KeyAction::Put(preloaded_value(now, options.value_size));
+        let bytes_before = self.inspect().bytes_written();
         let preloaded = self.write_batches(keys.to_preload.chunks(batch_keys), level, put)?;
+        self.observers.metrics.preloaded_bytes += self.inspect().bytes_written() - bytes_before;
 
         self.workload.start(&mut self.world, &mut self.observers, options, keys, preloaded);
         Ok(Preload { keys: preloaded, took: self.world.now.since(started) })

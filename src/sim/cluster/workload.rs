@@ -402,7 +402,7 @@ impl WorkloadState {
         }
         let Some(clients) = &mut self.running else { return false };
         let Some(mut attempt) = clients.waiting.remove(&id) else { return false };
-        attempt.request.at_coordinator = Some(took);
+        attempt.request.note_time_at_coordinator(took);
 
         let began = world.now - took;
         clients.end_attempt(world, observers, attempt, answer.as_ref(), began);

@@ -40,6 +40,8 @@ pub(crate) struct Metrics {
     repairs: RepairCounts,
     /// The puts with which simulated clients have written their keys before they started.
     pub(crate) preload: OpStats,
+    /// The bytes that the WALs have taken meanwhile.
+    pub(crate) preloaded_bytes: u64,
     /// True once a client has sent a write, whatever became of it.
     pub(crate) has_written: bool,
 }

@@ -314,6 +314,14 @@ fn coordinator_sees_the_gain_of_hedging() {
 }
 
 #[test]
+fn coordinator_counts_both_halves_of_a_read_modify_write() {
+    let script = "latency const:10; clients --workload counter --rate 5 --consistency all --for 2s";
+    let [at_coordinator, at_client] = ["coordinator_p99", "p99"].map(|it| measure(it, script));
+    let own_messages = at_client.unwrap() - at_coordinator.unwrap();
+    assert!((39e3..41e3).contains(&own_messages), "{at_coordinator:?} {at_client:?}");
+}
+
+#[test]
 fn messages_are_those_of_the_clients_requests() {
     // The coordinator is a replica, and sends a write to the two others, which both reply.
     assert_eq!(measure("messages_per_request", "put a 1; put b 2; advance 1s"), Some(4.0));
@@ -331,6 +339,7 @@ fn bytes_written_include_compaction_and_outlast_a_restart() {
     let (idle, filled) = (written("clock"), written("fill 100"));
     assert!(filled > idle + 3.0 * 100.0 * "key1value1".len() as f64);
     assert!(written("fill 100; kill all") >= filled);
+    assert_eq!(written("clients --mix 100/0 --for 1s"), idle, "`writes` has no preload either");
 
     // With few keys, compaction finds almost nothing to copy.
     let [few, many] = [10, 1_000].map(|keys| {
