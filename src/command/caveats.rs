@@ -18,7 +18,7 @@ use kvsim_sim::api::{MAX_RATE, ReplicaShortage, Stall};
 use serde::Serialize;
 use serde_json::Value;
 
-use self::raising::percentiles;
+use self::raising::{FOR_P99, percentiles};
 use super::measures::{self, Measure, Period};
 use super::numbers::{counted, grouped, percent, plural, share, timespan};
 
@@ -147,7 +147,7 @@ impl Caveat {
             }),
             Self::SparseIntervals { intervals } => {
                 format!(
-                    "In {}, too few requests succeeded for a p99.",
+                    "In {}, under {FOR_P99} requests succeeded, which is too few for a p99.",
                     plural(*intervals, "interval")
                 )
             }

@@ -141,4 +141,4 @@ fn is_simulated(report: &ClientsReport) -> bool {
     report.stale.is_some()
 }
 
-const FOR_P99: u64 = 100;
+pub(super) const FOR_P99: u64 = 100;

@@ -162,16 +162,16 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     hot_keys(out, report);
     rates(out, report);
     drops(out, report);
-    if !report.intervals.is_empty() {
-        out.row("");
-        intervals(out, report);
-    }
 
     let over_time = if report.intervals.is_empty() { &[][..] } else { &OVER_TIME };
     let mut shown = [&IN_SUMMARY, over_time].concat();
     shown.extend(hit_rate(report).map(|_| "hit_rate"));
     for sentence in Caveats::of_report(report).touching_named(&shown).sentences() {
         out.line(&sentence);
+    }
+    if !report.intervals.is_empty() {
+        out.row("");
+        intervals(out, report);
     }
 }
 
@@ -376,7 +376,7 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
             curve(report, "p50", |interval| millis_or_gap(interval.p50)),
             curve(report, "p99", |interval| millis_or_gap(interval.p99)),
         ];
-        plots.push(plot_over_time(report, "latency in ms", Scale::Log, latencies));
+        plots.push(plot_over_time(report, "latency of successes in ms", Scale::Log, latencies));
     }
     plots
 }

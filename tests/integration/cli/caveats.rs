@@ -286,7 +286,7 @@ fn percentile_needs_its_requests() {
     assert!(!lab.prose("", "clients --keys 5; advance 100ms; clock").contains("ms. Too few"));
 
     let (flags, script) = ("", "clients --keys 5 --for 4s --every 200ms; advance 5s");
-    assert_has(&lab.picture(flags, script), "In 20 intervals, too few requests succeeded");
+    assert_has(&lab.picture(flags, script), "In 20 intervals, under 100 requests succeeded");
     assert_eq!(lab.object(flags, script)["caveats"]["sparse_intervals"]["intervals"], 20);
 }
 
@@ -338,6 +338,9 @@ fn picture_has_every_fault_or_says_what_it_lacks() {
     let svg = lab.saved("--nodes 9 --zones 3", zone, "svg");
     assert_eq!(bands(&svg), 1);
     assert_has(&svg, "node1, node4, node7 down");
+
+    let at_once = "clients --keys 5 --for 2s --every 1s; advance 1s; kill node1; restart node1";
+    assert_has(&lab.picture("", at_once), "node1 down");
 
     let too_many = restarts(1_001, |_| 1);
     assert_has(&lab.picture("", &too_many), "The plots have only the first 1,000 faults");

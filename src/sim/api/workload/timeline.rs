@@ -326,7 +326,8 @@ impl FaultLog {
             from: period.from,
             to: period.to.unwrap_or(end).min(end),
         });
-        spans.filter(|span| span.from < span.to).collect()
+        // Even a node that restarts at once loses its requests and its cache.
+        spans.filter(|span| span.from < end).collect()
     }
 }
 
