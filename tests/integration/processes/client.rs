@@ -55,7 +55,9 @@ fn primary(nodes: &[Node], key: &str, flags: &[&str]) -> String {
 pub(super) struct Talk {
     child: Child,
     input: Option<ChildStdin>,
+    /// Its answers, without the errors.
     output: Receiver<String>,
+    errors: JoinHandle<String>,
     asides: JoinHandle<String>,
 }
 
@@ -75,9 +77,20 @@ impl Talk {
             text
         });
         let (sender, output) = channel();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-        thread::spawn(move || lines.try_for_each(|line| sender.send(line)));
-        Talk { input: child.stdin.take(), child, output, asides }
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+        let errors = thread::spawn(move || {
+            let mut errors = String::new();
+            for line in lines {
+                if cli::parsed(&line)["code"].is_string() {
+                    errors += &format!("{line}\n");
+                } else {
+                    // The test may have ended.
+                    drop(sender.send(line));
+                }
+            }
+            errors
+        });
+        Talk { input: child.stdin.take(), child, output, errors, asides }
     }
 
     pub(super) fn send(&mut self, line: &str) {
@@ -86,16 +99,15 @@ impl Talk {
 
     pub(super) fn ask(&mut self, line: &str) -> Json {
         self.send(line);
-        // A command that fails prints only to standard error.
         let answer = self.output.recv_timeout(world::PATIENCE);
         cli::parsed(&answer.unwrap_or_else(|_| panic!("`{line}` has failed")))
     }
 
-    /// What it said beside its answers, and its exit code.
+    /// Its errors and notes, and its exit code.
     pub(super) fn end(mut self) -> (String, Option<i32>) {
         drop(self.input.take());
         let status = self.child.wait().unwrap();
-        (self.asides.join().unwrap(), status.code())
+        (self.errors.join().unwrap() + &self.asides.join().unwrap(), status.code())
     }
 }
 
@@ -170,7 +182,7 @@ fn careless_bank_keeps_its_sum_on_live_nodes() {
     let rng = &mut Rng::from_seed(1);
     let mut clerks = [(); 2].map(|()| Talk::start(&nodes, &["--timeout", "500ms"]));
     let mut commits = 0;
-    // Errors go to another stream, so only an answer shows that a clerk has got this far.
+    // Errors are kept apart, so only an answer shows that a clerk has got this far.
     let mut wait_for = |clerk: &mut Talk| {
         clerk.send("timing off");
         let answers = clerk.output.iter().map(|line| cli::parsed(&line));
@@ -568,7 +580,7 @@ fn admin_commands_work_on_live_cluster() {
         (&answers[0]["count"], &answers[1]["cleared"], &answers[2]["count"]),
         (&3.into(), &3.into(), &0.into())
     );
-    assert_eq!(answers.len(), 3);
+    assert_eq!(answers[3]["code"], "KV-E133");
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn hints_after_stopped_coordinator_apply_once() {
     }
 
     world.signal(stopped, "STOP");
-    // Errors go to the other output.
+    // Both fail, so they have no answer.
     talk.send(&format!("commit --via {}", stopped.port));
     talk.send(&format!("incr visits --via {}", stopped.port));
     talk.ask("where ann");
