@@ -122,6 +122,7 @@ fn value_that_comes_after_the_check_is_kept() {
             .args(["--connect", &server.url, "--timeout", PATIENT, "--format", "json"])
             .args(["-c", "load keys.tsv"])
             .current_dir(server.folder.path())
+            .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
@@ -135,9 +136,11 @@ fn value_that_comes_after_the_check_is_kept() {
         server.run("put key19999 theirs");
         signal("-CONT").unwrap();
 
-        let error = notes.find(|note| note.contains("KV-E138")).unwrap();
+        notes.for_each(drop);
+        let output = load.wait_with_output().unwrap();
+        let error = crate::cli::text(&output.stdout);
+        assert!(!output.status.success() && error.contains("KV-E138"), "{error}");
         assert!(error.contains("line 19999 of keys.tsv (19,998 keys were loaded)"), "{error}");
-        assert!(!load.wait().unwrap().success());
         assert_eq!(server.run("get key19999").last("get")["value"], "theirs");
     }
 }
