@@ -86,6 +86,10 @@ fn apply(
 ) -> Result<Response, Error> {
     let fault = match fault {
         NodeFault::Resume => return resume(backend, node),
+        NodeFault::Stop => {
+            let is_clean = backend.faults()?.stop_node(&node)?;
+            return Ok(Response::Stopped { node, is_clean, now: virtual_time(backend) });
+        }
         NodeFault::Kill { at: None, power_loss } => return kill(backend, node, power_loss),
         NodeFault::Kill { at: Some(at), power_loss } => {
             Fault::ScheduledKill { node, at, power_loss }

@@ -179,6 +179,9 @@ pub enum Response {
         #[serde(rename = "in_flight", skip_serializing_if = "Vec::is_empty")]
         orphans: Vec<InFlightReport>,
     },
+    /// `kill --graceful`. Unless it `is_clean`, the node has crashed on the way.
+    #[serde(skip)]
+    Stopped { node: String, is_clean: bool, now: Time },
     /// `kill --power-loss`
     #[serde(skip)]
     PowerLost { report: PowerLossReport, orphans: Vec<InFlightReport>, now: Time },

@@ -221,6 +221,9 @@ impl EngineCluster {
             client.set_interrupt(Arc::clone(&interrupt));
         }
         self.retry = Retry { interrupt };
+        if let Some(local) = &mut self.local {
+            local.retry = self.retry.clone();
+        }
     }
 
     /// Returns the name and the version of the store.

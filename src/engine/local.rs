@@ -6,18 +6,22 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::Command;
 
-use kvsim_core::types::Time;
 use kvsim_core::types::clock::boot_id;
+use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
     Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, NodeState,
     PowerLossReport,
 };
 
-use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
+use super::adapter::{Engine, Launch, Port, Retry, Site, error, unsupported};
 use super::process::{Processes, Signal, exit_reason};
 use super::proxy::Network;
 use crate::users::Users;
+
+/// A node that ignores SIGTERM for this long is killed. Valkey waits up to 10 s for its replicas.
+const MAX_STOP: Duration = Duration::from_secs(20);
 
 pub struct LocalCluster {
     engine: &'static dyn Engine,
@@ -34,6 +38,7 @@ pub struct LocalCluster {
     reservations: Vec<UdpSocket>,
     network: Network,
     processes: Processes,
+    pub retry: Retry,
 }
 
 struct LocalNode {
@@ -60,6 +65,7 @@ impl LocalCluster {
             reservations: Vec::new(),
             network: Users::new(allows_other_users).and_then(Network::new).map_err(cannot_start)?,
             processes: Processes::new().map_err(cannot_start)?,
+            retry: Retry::default(),
         };
         let sites = (1..=nodes).map(|number| cluster.new_site(&format!("node{number}")));
         let sites = sites.collect::<Result<Vec<Site>, Error>>()?;
@@ -273,6 +279,24 @@ impl FaultInjection for LocalCluster {
         self.check_up(name)?;
         self.stop(name);
         Ok(())
+    }
+
+    fn stop_node(&mut self, name: &str) -> Result<bool, Error> {
+        self.check_up(name)?;
+        if self.state(name) == NodeState::Paused {
+            return Err(Error::NodePaused { label: name.to_owned() });
+        }
+        self.processes.signal(name, Signal::Terminate);
+        let clock = MonotonicClock::start();
+        while self.processes.poll_running(name)
+            && clock.elapsed() < MAX_STOP
+            && !self.retry.is_interrupted()
+        {
+            self.retry.pause();
+        }
+        let has_stopped = !self.processes.poll_running(name);
+        self.stop(name);
+        Ok(has_stopped)
     }
 
     fn cut_power(&mut self, _name: &str) -> Result<PowerLossReport, Error> {

@@ -25,6 +25,7 @@ pub struct Processes {
 
 #[derive(Clone, Copy)]
 pub enum Signal {
+    Terminate,
     Kill,
     Stop,
     Continue,
@@ -158,6 +159,7 @@ fn spawn_group(command: &mut Command) -> io::Result<Child> {
 fn signal_group(child: &Child, signal: Signal) {
     use rustix::process::{self, Pid};
     let signal = match signal {
+        Signal::Terminate => process::Signal::TERM,
         Signal::Kill => process::Signal::KILL,
         Signal::Stop => process::Signal::STOP,
         Signal::Continue => process::Signal::CONT,

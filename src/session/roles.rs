@@ -93,7 +93,7 @@ fn faulted_node(command: &Command) -> Option<String> {
     match command {
         Command::Fault(FaultCommand::OnNodes {
             words,
-            fault: NodeFault::Kill { .. } | NodeFault::Pause,
+            fault: NodeFault::Kill { .. } | NodeFault::Stop | NodeFault::Pause,
         }) => words.last().cloned(),
         Command::Fault(FaultCommand::Partition { sides, .. }) => {
             sides.iter().flatten().next().cloned()

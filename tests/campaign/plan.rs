@@ -203,6 +203,8 @@ pub enum NemesisOp {
     Corrupt(f64),
     /// Kills the process of `node`. A `power_loss` also takes what its disk had not synced.
     Kill { node: String, power_loss: bool },
+    /// Stops a node gracefully, or kills it if it is paused.
+    Stop(String),
     /// Cuts the power of `node`, and does `damage` to its disk.
     Damage { node: String, damage: DiskCorruption },
     /// Makes the disk of a node fail in a way that the prompt does not have.
@@ -258,6 +260,7 @@ impl NemesisOp {
             NemesisOp::Corrupt(_) => "corrupt gossip",
             NemesisOp::Kill { power_loss: true, .. } => "power loss",
             NemesisOp::Kill { .. } => "kill",
+            NemesisOp::Stop(_) => "graceful stop",
             NemesisOp::Damage { damage, .. } => damage.name(),
             NemesisOp::FailDisk(_, failure) => failure.name(),
             NemesisOp::RotRecord(_) => "rotten record",
@@ -315,6 +318,10 @@ impl NemesisOp {
             NemesisOp::Corrupt(percent) => cluster.rig().corrupt_gossip(*percent),
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => cluster.power_loss(node)?,
+            NemesisOp::Stop(node) => match cluster.stop_node(node) {
+                Err(Error::NodePaused { .. }) => cluster.kill(node)?,
+                result => _ = result?,
+            },
             // With an older topology the node would act on that until it meets a witness, which no
             // contract covers.
             NemesisOp::Damage { node, damage: DiskCorruption::Backup }
@@ -352,6 +359,7 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Corrupt(percent) => write!(f, "flip a bit in {percent}% of gossip"),
             NemesisOp::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
             NemesisOp::Kill { node, .. } => write!(f, "kill {node}"),
+            NemesisOp::Stop(node) => write!(f, "kill {node} --graceful"),
             NemesisOp::Damage { node, damage } => match damage {
                 DiskCorruption::Rot => {
                     write!(f, "kill {node} --power-loss, and flip a bit in its log")

@@ -29,7 +29,22 @@ impl SeedPlan {
             limit_capacity(&mut plan, rng);
         }
         vary_settings(&mut plan, &mut RngStreams::new(seed).stream("settings"));
+        let rng = &mut RngStreams::new(seed).stream("graceful stops");
+        if rng.below(8) == 0 {
+            stop_gracefully(&mut plan, rng);
+        }
         plan
+    }
+}
+
+/// Turns most plain kills into graceful stops.
+fn stop_gracefully(plan: &mut SeedPlan, rng: &mut Rng) {
+    for step in &mut plan.steps {
+        if let PlanStep::Nemesis(NemesisOp::Kill { node, power_loss: false }) = step
+            && rng.below(4) > 0
+        {
+            *step = PlanStep::Nemesis(NemesisOp::Stop(node.clone()));
+        }
     }
 }
 

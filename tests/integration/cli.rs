@@ -16,6 +16,7 @@ mod effects;
 mod error_hints;
 mod exit;
 mod files;
+mod graceful;
 mod guesses;
 mod hangup;
 mod help;

@@ -71,8 +71,17 @@ fn serves_the_prompt(engine: &str) {
     assert_eq!(verdict["linearizable"], true);
     assert!(verdict["keys"].as_u64().unwrap() > 21, "the clients have added keys: {verdict}");
     takes_lists(engine);
+    stops_gracefully(engine);
     runs_conditional_writes(engine);
     runs_an_open_loop(engine);
+}
+
+fn stops_gracefully(engine: &str) {
+    let commands = "pause node2; kill node2 --graceful; resume node2; kill node2 --graceful; nodes";
+    let run = Run::new(engine, commands);
+    assert_eq!(run.codes(), ["KV-E136"]);
+    assert_eq!(run.last("kill")["graceful"], true);
+    assert_ne!(run.last("nodes")["nodes"][1]["state"], "up");
 }
 
 fn takes_lists(engine: &str) {

@@ -55,7 +55,11 @@ pub(super) fn del(args: &mut Args) -> Result<Command, UsageError> {
 /// `kill ID ..` or `kill --random N`
 pub(super) fn kill(args: &mut Args) -> Result<Command, UsageError> {
     let at = args.flag("--at", KillStage::from_name);
-    let fault = NodeFault::Kill { at, power_loss: args.has("--power-loss") };
+    let fault = match (args.has("--graceful"), args.first_given(&["--power-loss", "--at"])) {
+        (true, Some(flag)) => return Err(args.bad_flag(flag, "cannot be used with `--graceful`")),
+        (true, None) => NodeFault::Stop,
+        (false, _) => NodeFault::Kill { at, power_loss: args.has("--power-loss") },
+    };
     let words = args.nodes();
     match args.flag("--random", count) {
         None if words.is_empty() => Err(args.missing("ID")),

@@ -231,6 +231,8 @@ pub enum FaultCommand {
 pub enum NodeFault {
     /// `kill ID .. [--at STAGE] [--power-loss]`
     Kill { at: Option<KillStage>, power_loss: bool },
+    /// `kill ID .. --graceful`
+    Stop,
     /// `pause ID ..`
     Pause,
     /// `resume ID ..`

@@ -126,6 +126,11 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
 ];
 
 pub(super) const KILL_FLAGS: &[Flag] = &[
+    switch(
+        "--graceful",
+        "stops it as SIGTERM does: it tells the others, takes no new requests, finishes its own \
+         and syncs its log",
+    ),
     switch("--power-loss", "also loses the writes that its log has not synced"),
     option(
         "--at",

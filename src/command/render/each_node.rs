@@ -4,7 +4,7 @@
 use kvsim_core::types::prose::first_names;
 use kvsim_sim::api::{AdminResult, InFlightReport, PowerLossReport, RestartReport};
 
-use super::{TextWriter, in_flight};
+use super::{TextWriter, TimeBase, in_flight};
 use crate::command::Response;
 use crate::command::numbers::{bytes, counted, plural};
 use crate::command::response::NodeResult;
@@ -40,6 +40,14 @@ pub(super) fn killed(
             bytes(size)
         )),
     }
+}
+
+pub(super) fn stopped(out: &mut TextWriter, name: &str, is_clean: bool) {
+    out.lead(&match out.base {
+        _ if is_clean => format!("{name} has stopped gracefully."),
+        TimeBase::Virtual => format!("{name} is down, but could not sync and close its log."),
+        TimeBase::Wall => format!("{name} was still running after SIGTERM, and was killed."),
+    });
 }
 
 pub(super) fn restarted(out: &mut TextWriter, report: &RestartReport) {
@@ -114,6 +122,14 @@ fn total(out: &mut TextWriter, nodes: &str, responses: &[&Response], write: Writ
     lost_writes(out, lost);
     match responses[0] {
         Response::Killed { .. } => out.lead(&format!("Killed {nodes}.")),
+        Response::Stopped { .. } => {
+            out.lead(&format!("Stopped {nodes}."));
+            let is_unclean =
+                |it: &&&Response| matches!(it, Response::Stopped { is_clean: false, .. });
+            if let count @ 1.. = responses.iter().filter(is_unclean).count() {
+                out.line(&format!("{} could not stop gracefully.", plural(count, "node")));
+            }
+        }
         Response::PowerLost { .. } => {
             out.lead(&format!("Cut the power of {nodes}."));
             out.line(&match unsynced {

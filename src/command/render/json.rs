@@ -189,6 +189,10 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": nodes }),
         Response::Killed { node, .. } if base == TimeBase::Wall => json!({ "node": node }),
+        Response::Stopped { node, is_clean, now } => merge([
+            json!({ "node": node, "graceful": is_clean }),
+            optional("virtual_us", (base == TimeBase::Virtual).then_some(now)),
+        ]),
         Response::PowerLost { report, orphans, now } => {
             let loss = json!({
                 "node": report.node,

@@ -151,6 +151,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         Response::Metrics(report) => metrics::metrics(out, report),
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
+        Response::Stopped { node, is_clean, .. } => each_node::stopped(out, node, *is_clean),
         Response::Killed { node, orphans, .. } => each_node::killed(out, node, None, orphans),
         Response::PowerLost { report, orphans, .. } => {
             each_node::killed(out, &report.node, Some(report), orphans)

@@ -243,6 +243,10 @@ pub trait FaultInjection {
     /// Kills a node's process. [`AdminCommand::Restart`] starts it again.
     fn kill_node(&mut self, name: &str) -> Result<(), Error>;
 
+    /// Stops a node as SIGTERM does, and waits until it is down. Returns false if it has not
+    /// stopped cleanly, and was killed.
+    fn stop_node(&mut self, name: &str) -> Result<bool, Error>;
+
     /// Cuts a node's power, which may lose writes that were not fsynced.
     fn cut_power(&mut self, name: &str) -> Result<PowerLossReport, Error>;
 

@@ -1,11 +1,20 @@
 //! The commands that inject and end faults. The [world](crate::world::faults) carries them out.
 
+use std::task::Poll;
+
+use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::{Duration, NodeId, Time};
+
 use super::Cluster;
 use crate::api::{
     DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
 };
 use crate::check::ack_history::loss_reports;
+use crate::world::host::Host;
 use crate::world::observation::Crash;
+
+/// Five rounds of gossip.
+const MIN_UPTIME: Duration = Duration::from_millis(500);
 
 /// Fault injection. A method that takes a name returns E133 for an unknown node, and E136 if it
 /// needs the node's process and the node is down.
@@ -105,11 +114,49 @@ impl Cluster {
     pub fn heal(&mut self, scope: HealScope) {
         self.heal_faults(scope);
     }
+
+    /// Runs events while a node that is stopping `must_wait`. Returns false if another fault has
+    /// ended its process meanwhile.
+    fn keep_stopping(&mut self, id: NodeId, must_wait: impl Fn(&Host, Time) -> bool) -> bool {
+        self.run_until(|Cluster { world, .. }| match world.hosts.get(id) {
+            Some(host) if host.is_stopping() && must_wait(host, world.now) => Poll::Pending,
+            host => Poll::Ready(host.is_some_and(Host::is_stopping)),
+        })
+    }
 }
 
 impl FaultInjection for Cluster {
     fn kill_node(&mut self, name: &str) -> Result<(), Error> {
         self.kill(name)
+    }
+
+    fn stop_node(&mut self, name: &str) -> Result<bool, Error> {
+        let id = self.world.hosts.find_running(name)?;
+        if self.world.faults.is_paused(id) {
+            return Err(Error::NodePaused { label: name.to_owned() });
+        }
+        let Some(process) = self.world.hosts.process_mut(id) else { return Ok(false) };
+        process.is_stopping = true;
+
+        // The others heed a goodbye only from a process that they have heard of. Unlike a real one,
+        // a simulated process may be only microseconds old.
+        let known_at = process.started + MIN_UPTIME;
+        if !self.keep_stopping(id, |_, now| now < known_at) {
+            return Ok(false);
+        }
+        self.with_node(id, |node, now| node.leave(now));
+        // Each request ends at its timeout.
+        if !self.keep_stopping(id, |host, _| host.is_coordinating()) {
+            return Ok(false);
+        }
+
+        // As after a change to this policy, the log is synced, and says that it has every write.
+        let boot = self.world.dir.boot_id(name);
+        let process = self.world.hosts.process_mut(id);
+        let is_synced =
+            process.is_some_and(|it| it.node.set_sync(SyncPolicy::Always, boot).is_ok());
+        self.kill(name)?;
+        Ok(is_synced)
     }
 
     fn cut_power(&mut self, name: &str) -> Result<PowerLossReport, Error> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kvsim_core::node::{Node, Replica};
 use kvsim_core::protocol::agent::Agent;
-use kvsim_core::protocol::envelope::RequestId;
+use kvsim_core::protocol::envelope::{OperationId, RequestId};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::record::Record;
 use kvsim_core::storage::wal::TornTail;
@@ -95,6 +95,8 @@ pub struct HostProcess {
     pub(crate) waiting_gets: BTreeMap<(NodeId, RequestId), Time>,
     /// True if the node is part of its own topology. Only then does it answer clients.
     pub(crate) is_serving: bool,
+    /// True once it takes no new requests of clients, and only finishes those that it has.
+    pub(crate) is_stopping: bool,
     pub started: Time,
 }
 
@@ -119,6 +121,7 @@ impl Host {
             disk_reads: BTreeMap::new(),
             waiting_gets: BTreeMap::new(),
             is_serving,
+            is_stopping: false,
             started,
         });
     }
@@ -135,7 +138,17 @@ impl Host {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| process.is_serving)
+        self.process.as_ref().is_some_and(|process| process.is_serving && !process.is_stopping)
+    }
+
+    /// Returns true while a client waits for it, or it waits for the slower replicas of a request.
+    pub(crate) fn is_coordinating(&self) -> bool {
+        let mut operations = self.process.iter().flat_map(|process| process.node.operations());
+        self.in_flight > 0 || operations.any(|operation| operation != OperationId::BACKGROUND)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.is_stopping)
     }
 }
 

@@ -201,7 +201,7 @@ pub(super) fn why_silent(
     coordinator: Option<NodeId>,
 ) -> Option<Absence> {
     if let Some(host) = world.hosts.get(id) {
-        if host.process.is_none() {
+        if host.process.is_none() || host.is_stopping() {
             return Some(Absence::Down);
         }
         if !host.is_serving() {

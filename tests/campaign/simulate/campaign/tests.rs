@@ -63,7 +63,7 @@ fn profile_selects_faults() {
     };
 
     let all = names(Profile::Default, 1..200);
-    assert_eq!(all.len(), 35, "{all:?}");
+    assert_eq!(all.len(), 36, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
     assert!(
         !names(Profile::Network, 1..100)
