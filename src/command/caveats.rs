@@ -348,5 +348,6 @@ fn too_few_requests(
     format!("Too few requests succeeded for {}.", list(&parts))
 }
 
-const LOAD_FIRST: &str = "`load` your data first; a trace with columns needs `--key`.";
+const LOAD_FIRST: &str =
+    "`load` your data first, or give `--size`; a trace with columns needs `--key`.";
 const UNLISTED: &str = "These numbers leave out keys whose replicas are all down.";

@@ -18,10 +18,11 @@ use kvsim_sim::api::{
 };
 use kvsim_sim::cluster::Trace;
 
+use super::bulk::PreparedTrace;
 use super::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand};
 use super::numbers::{clock, counted};
 use super::response::{
-    KeyResult, Milestone, ProgressFn, PutResponse, SettingChange, StoreResponse,
+    KeyResult, Milestone, ProgressFn, PutResponse, SettingChange, StoreResponse, TraceReading,
 };
 use super::settings::{Override, SETTINGS};
 use super::{
@@ -436,9 +437,10 @@ fn pass_real_time(
             Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut report_progress)?))
         }
         SimulatorCommand::Clients(options, None) => Response::ClientsStarted {
-            options: store.start_clients(options)?,
+            options: Box::new(store.start_clients(options)?),
             until: Time::after_start(options.duration),
             preload: None,
+            reading: None,
         },
         SimulatorCommand::StopClients => {
             let report = store.stop_clients().ok_or(UsageError::NoClients)?;
@@ -485,8 +487,11 @@ fn simulate(
             }
         }
         SimulatorCommand::Clients(options, trace) => {
-            let trace = trace.map(|trace| file.trace(&trace, cluster, progress));
-            start_clients(cluster, options, trace.transpose()?)?
+            let Some(trace) = trace else { return start_clients(cluster, options, None, None) };
+            let parsed = file.trace(&trace, cluster, progress)?;
+            let PreparedTrace { options, trace, reading } =
+                parsed.prepare(options, cluster.config())?;
+            start_clients(cluster, options, Some(trace), Some(reading))?
         }
         SimulatorCommand::StopClients => stop_clients(cluster)?,
         SimulatorCommand::ShowSettings { only } => {
@@ -523,15 +528,15 @@ fn simulate(
 
 fn start_clients(
     cluster: &mut Cluster,
-    mut options: ClientsOptions,
+    options: ClientsOptions,
     trace: Option<Trace>,
+    reading: Option<TraceReading>,
 ) -> Result<Response, CommandError> {
-    options.trace_reads = trace.as_ref().map(|trace| trace.remaining);
     match cluster.start_clients_on(options, trace) {
         Ok(preload) => {
             let preload = if preload.keys > 0 { Some(preload) } else { None };
             let until = cluster.now() + options.duration;
-            Ok(Response::ClientsStarted { options, until, preload })
+            Ok(Response::ClientsStarted { options: Box::new(options), until, preload, reading })
         }
         Err(error) if error.is_interrupt() => {
             let detail = " before the new clients had started".to_owned();

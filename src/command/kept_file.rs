@@ -5,9 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use kvsim_sim::cluster::Trace;
-
-use super::bulk::{self, Output, ParsedFile, SpooledRows, WriteFailure};
+use super::bulk::{Output, ParsedFile, ParsedTrace, WriteFailure};
 use super::grammar::{FileFormat, FileLayout, TraceFile};
 use super::response::ProgressFn;
 use super::spool::{Spool, SpoolReader};
@@ -27,7 +25,7 @@ pub(crate) struct CommandFile {
 #[derive(Clone)]
 pub(crate) enum KeptFile {
     Rows(Arc<ParsedFile>),
-    Trace(SpooledRows),
+    Trace(Arc<ParsedTrace>),
     /// The text of `latency file:`.
     Text(SpoolReader),
     /// The file of a `dump` was created, but writing it may have failed.
@@ -78,20 +76,20 @@ impl CommandFile {
         Ok(rows)
     }
 
-    /// Returns the keys of `clients --trace`.
+    /// Returns the rows of `clients --trace`. Only the first call parses them.
     pub(super) fn trace(
         &mut self,
         file: &TraceFile,
         backend: &mut dyn CommandBackend,
         progress: ProgressFn<'_>,
-    ) -> Result<Trace, CommandError> {
-        if let Some(KeptFile::Trace(rows)) = &self.kept {
-            return Ok(bulk::trace_of(file, rows));
+    ) -> Result<Arc<ParsedTrace>, CommandError> {
+        if let Some(KeptFile::Trace(trace)) = &self.kept {
+            return Ok(Arc::clone(trace));
         }
         let spool = self.spool.as_ref().ok_or_else(|| not_kept(&file.path))?;
-        let rows = bulk::read_trace(file, spool, || must_stop_reading(backend), progress)?;
-        let trace = bulk::trace_of(file, &rows);
-        self.kept = Some(KeptFile::Trace(rows));
+        let trace =
+            Arc::new(ParsedTrace::read(file, spool, || must_stop_reading(backend), progress)?);
+        self.kept = Some(KeptFile::Trace(Arc::clone(&trace)));
         Ok(trace)
     }
 

@@ -26,6 +26,7 @@ mod store;
 pub(crate) mod sweep;
 pub mod text;
 mod tips;
+mod trace;
 mod transaction;
 mod verdict;
 pub(crate) mod watch;

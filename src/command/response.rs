@@ -235,7 +235,12 @@ pub enum Response {
     Reset { nodes: Vec<String> },
     /// `clients`, when they start. In real time, `until` counts from now.
     #[serde(skip)]
-    ClientsStarted { options: ClientsOptions, until: Time, preload: Option<Preload> },
+    ClientsStarted {
+        options: Box<ClientsOptions>,
+        until: Time,
+        preload: Option<Preload>,
+        reading: Option<TraceReading>,
+    },
     /// `clients`, when they have ended
     #[serde(skip)]
     ClientsEnded(Box<ClientsReport>),
@@ -625,6 +630,30 @@ impl ReplayReport {
         let found = self.measures.iter().find(|compared| compared.measure.name == name);
         *found.expect("`config` compares this measure")
     }
+}
+
+/// What was skipped or changed in reading a trace.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct TraceReading {
+    /// The number of rows that are older than an earlier one.
+    pub late: u64,
+    /// The number of rows with each unknown operation.
+    pub skipped: BTreeMap<String, u64>,
+    /// The number of sizes that were cut to `max_value`.
+    pub cut: u64,
+    #[serde(skip)]
+    pub max_value: usize,
+    /// True if a table has further columns, and `--time` is missing.
+    pub ignores_times: bool,
+    /// The same for `--op`.
+    pub ignores_operations: bool,
+    /// True if each line was taken as a key, but has fields with spaces between them.
+    pub has_fields: bool,
+}
+
+impl TraceReading {
+    /// Stands for the words for which `skipped` has no room.
+    pub const OTHER_WORDS: &str = "other words";
 }
 
 /// The numbers by which `config` compares two clusters, besides the measures.

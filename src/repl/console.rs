@@ -36,7 +36,7 @@ pub struct Console {
     /// The prefix for the names of files that `save` writes.
     pub save_prefix: String,
     data_dir: Option<PathBuf>,
-    /// True if standard input is a pipe or a file that only `load -` reads.
+    /// True if standard input is a pipe or a file that only the file `-` reads.
     pub has_data_input: bool,
     /// True while the input comes from the page of `kvsim ui`.
     pub has_page: bool,
@@ -319,17 +319,14 @@ impl Console {
         }
     }
 
-    /// Refuses `load -` and `dump -` if their standard stream is in use.
+    /// Refuses the file `-` if its standard stream is in use.
     fn check_stream(&self, command: &Command) -> Result<(), CommandError> {
         let refusal = match command {
-            Command::Bulk(BulkCommand::Load { path, .. })
-                if paths::is_stream(path) && !self.has_data_input =>
+            _ if let Some((command, example)) = command.stream_reader()
+                && !self.has_data_input =>
             {
-                UsageError::NotHere {
-                    command: "load -",
-                    place: "this session",
-                    instead: "name a file, or pipe the data into `kvsim load -`".to_owned(),
-                }
+                let instead = format!("name a file, or pipe the data into `{example}`");
+                UsageError::NotHere { command, place: "this session", instead }
             }
             Command::Bulk(BulkCommand::Dump { path, .. })
                 if paths::is_stream(path) && self.output.format == OutputFormat::Json =>

@@ -199,6 +199,7 @@ impl Session for Simulation {
         self.stop_time();
         if let Some(directory) = &self.directory {
             directory.check_usable()?;
+            check_spares_keys(&parsed.command)?;
         }
 
         // Commands that replay the journal are handled here. All others go to `apply`.
@@ -740,3 +741,18 @@ pub const START_FRESH: &str = "use `kvsim --ephemeral`, or `reset`, which delete
 
 #[cfg(test)]
 mod tests;
+
+/// Refuses a trace that would replace the keys of a data directory with made-up values.
+fn check_spares_keys(command: &Command) -> Result<(), UsageError> {
+    match command {
+        Command::Simulator(SimulatorCommand::Clients(_, Some(trace))) if trace.writes() => {
+            Err(UsageError::NotHere {
+                command: if trace.op.is_some() { "clients --op" } else { "clients --size" },
+                place: "a data directory",
+                instead: "it writes made-up values to your keys, so run `kvsim --ephemeral`"
+                    .to_owned(),
+            })
+        }
+        _ => Ok(()),
+    }
+}

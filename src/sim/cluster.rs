@@ -79,6 +79,7 @@ use crate::world::event::SimEvent;
 use crate::world::observation::{LossCause, Observation, Sink};
 
 pub use crate::api::workload::MAX_CLIENTS;
+pub use crate::api::workload::{Slot, TracedAction, TracedRequest};
 pub use crate::api::{Capacity, ClusterConfig, ServiceTime};
 pub use crate::record::trace::EventKind;
 pub use crate::world::clients::MAX_IN_FLIGHT;

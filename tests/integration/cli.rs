@@ -39,6 +39,7 @@ mod random_kills;
 mod readme;
 mod released_directories;
 mod render;
+mod replay;
 mod save;
 mod saved_scripts;
 mod scenes;

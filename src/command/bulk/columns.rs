@@ -139,6 +139,14 @@ impl Columns {
         Ok(Pair { line, key: text_of(&row[self.key]).as_bytes().into(), value, ttl: None })
     }
 
+    pub fn count(&self) -> usize {
+        self.names.len()
+    }
+
+    pub fn find(&self, name: &str) -> Result<usize, FileProblem> {
+        find_column(&self.names, name)
+    }
+
     /// Says where the keys and the values came from.
     pub fn notes(&self) -> Vec<String> {
         let keys = self.describe(self.key);

@@ -153,11 +153,11 @@ pub fn packing(bytes: &[u8]) -> Option<FileProblem> {
         }
         [0x1f, 0x8b, 8, ..] => (
             "compressed with gzip",
-            "unpack it first, or for `load` use a pipe: `gzip -dc FILE | kvsim load -`",
+            "unpack it first, or pipe it in as `-`: `gzip -dc FILE | kvsim load -`",
         ),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => (
             "compressed with zstd",
-            "unpack it first, or for `load` use a pipe: `zstd -dc FILE | kvsim load -`",
+            "unpack it first, or pipe it in as `-`: `zstd -dc FILE | kvsim load -`",
         ),
         _ => return None,
     };

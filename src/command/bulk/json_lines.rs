@@ -12,7 +12,7 @@ use crate::command::grammar::FileLayout;
 pub const ARRAY_REMEDY: &str = "convert a JSON array to JSON Lines with `jq -c '.[]'`";
 
 pub struct JsonReader {
-    input: Input,
+    pub input: Input,
     key_field: String,
     /// `None` if the value is the whole line.
     value_field: Option<String>,
@@ -20,6 +20,9 @@ pub struct JsonReader {
 
 /// The top-level fields of a line, still unparsed.
 type Object<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The text of a field, unless it is missing.
+pub type Field<'a> = Option<Cow<'a, str>>;
 
 impl JsonReader {
     pub fn new(input: Input, layout: &FileLayout) -> JsonReader {
@@ -33,9 +36,29 @@ impl JsonReader {
         JsonReader { input, key_field, value_field }
     }
 
-    fn parse(&self) -> Result<ParsedPair<'_>, FileProblem> {
+    /// Returns the fields of the current line that have these `names` and are not null, and whether
+    /// it has others.
+    pub fn fields<const N: usize>(
+        &self,
+        names: [Option<&str>; N],
+    ) -> Result<([Field<'_>; N], bool), FileProblem> {
+        let (_, object) = self.object()?;
+        let mut texts = [const { None }; N];
+        for (text, name) in texts.iter_mut().zip(names) {
+            let value = name.and_then(|name| object.get(name)).filter(|it| it.get() != "null");
+            *text = value.map(|value| self.unquoted(value)).transpose()?;
+        }
+        Ok((texts, object.keys().any(|name| !names.contains(&Some(name)))))
+    }
+
+    /// Returns the current line, and its fields.
+    fn object(&self) -> Result<(&str, Object<'_>), FileProblem> {
         let line = self.input.text()?.trim_ascii();
-        let object: Object = serde_json::from_str(line).map_err(|_| self.invalid_json())?;
+        Ok((line, serde_json::from_str(line).map_err(|_| self.invalid_json())?))
+    }
+
+    fn parse(&self) -> Result<ParsedPair<'_>, FileProblem> {
+        let (line, object) = self.object()?;
         let key = self.text_of(&object, &self.key_field)?;
         let value = match &self.value_field {
             Some(name) => self.text_of(&object, name)?,
@@ -44,7 +67,6 @@ impl JsonReader {
         Ok(Pair { line: self.input.line_number, key, value, ttl: None })
     }
 
-    /// Returns the field `name`: a string without its quotes, and any other value as it is written.
     fn text_of<'a>(&self, object: &Object<'a>, name: &str) -> Result<Cow<'a, [u8]>, FileProblem> {
         let number = self.input.line_number;
         let Some(&value) = object.get(name) else {
@@ -54,17 +76,22 @@ impl JsonReader {
             });
         };
 
+        // All such records would share one key.
+        if value.get() == "null" && name == self.key_field {
+            return Err(bad_line(number, "has null as its key"));
+        }
+        Ok(match self.unquoted(value)? {
+            Cow::Borrowed(text) => text.as_bytes().into(),
+            Cow::Owned(text) => text.into_bytes().into(),
+        })
+    }
+
+    /// Returns a string without its quotes, and any other value as it is written.
+    fn unquoted<'a>(&self, value: &'a RawValue) -> Result<Cow<'a, str>, FileProblem> {
         match value.get() {
-            json if json.starts_with('"') && !json.contains('\\') => {
-                Ok(json.trim_matches('"').as_bytes().into())
-            }
-            json if json.starts_with('"') => {
-                let text: String = serde_json::from_str(json).map_err(|_| self.invalid_json())?;
-                Ok(text.into_bytes().into())
-            }
-            // All such records would share one key.
-            "null" if name == self.key_field => Err(bad_line(number, "has null as its key")),
-            json => Ok(json.as_bytes().into()),
+            json if !json.starts_with('"') => Ok(json.into()),
+            json if !json.contains('\\') => Ok(json.trim_matches('"').into()),
+            json => serde_json::from_str(json).map(Cow::Owned).map_err(|_| self.invalid_json()),
         }
     }
 

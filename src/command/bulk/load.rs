@@ -17,6 +17,7 @@ use kvsim_sim::api::{Error, RequestOptions};
 
 pub(crate) use self::parsed::ParsedFile;
 use self::parsed::{Cause, Refusal};
+pub(super) use self::parsed::{MAX_MEMORY_GIB, fits_into_memory, memory_for};
 use super::input::{FileProblem, Input, Rows};
 use super::spooled_rows::spool_problem;
 use super::{json_lines, lines, shown_name, table};
@@ -115,11 +116,7 @@ fn format(path: &Path, layout: &FileLayout) -> Option<FileFormat> {
 }
 
 /// Opens a file with the reader for its format.
-pub(super) fn open(
-    path: &Path,
-    layout: &FileLayout,
-    max_value: usize,
-) -> Result<Box<dyn Rows>, FileProblem> {
+fn open(path: &Path, layout: &FileLayout, max_value: usize) -> Result<Box<dyn Rows>, FileProblem> {
     // The native format escapes a byte as at most four, but JSON as up to six. So double the limit.
     let input = Input::open(path, 2 * lines::max_line(max_value))?;
     Ok(match format(path, layout) {

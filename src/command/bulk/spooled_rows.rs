@@ -1,4 +1,4 @@
-//! Keeps the parsed rows of a `load` or a trace in a [`Spool`].
+//! Keeps the parsed rows of a `load` in a [`Spool`].
 //!
 //! A pipe can be read only once, and a file may change. So whatever needs the rows reads them from
 //! here. A row is a record of little-endian numbers and two strings of bytes:
@@ -88,11 +88,11 @@ fn read_pair(reader: &mut impl Read) -> io::Result<Pair> {
     Ok(Pair { line, key, value, ttl })
 }
 
-fn read_array<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
+pub fn read_array<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     reader.read_exact(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Each access to a large spool takes two system calls, which a thousand small rows share.
-const BUFFER_BYTES: usize = 64 << 10;
+pub const BUFFER_BYTES: usize = 64 << 10;

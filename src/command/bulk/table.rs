@@ -24,6 +24,8 @@ pub struct TableReader {
     input: Input,
     parser: csv::Reader<RowSource>,
     cells: StringRecord,
+    /// Whether each of them had quotes.
+    quoted: Vec<bool>,
     delimiter: u8,
     /// True if a space after a delimiter is no data.
     is_spaced: bool,
@@ -79,6 +81,7 @@ impl TableReader {
             input,
             parser,
             cells,
+            quoted: Vec::new(),
             delimiter,
             is_spaced: false,
             layout,
@@ -87,6 +90,20 @@ impl TableReader {
             unguarded: 0,
             escapes: Escapes::default(),
         }
+    }
+
+    pub fn column_count(&self) -> usize {
+        self.columns.as_ref().map_or(0, Columns::count)
+    }
+
+    /// Returns the index of a column. A row must have been read.
+    pub fn find_column(&self, name: &str) -> Result<usize, FileProblem> {
+        self.columns.as_ref().expect("the first row defines the columns").find(name)
+    }
+
+    /// Returns a cell of the last row, and whether it had quotes.
+    pub fn cell(&self, index: usize) -> (&str, bool) {
+        (text_of(&self.cells[index]), self.quoted[index])
     }
 
     /// Reads the text of the row that begins with the current line.
@@ -124,7 +141,7 @@ impl TableReader {
         }
 
         self.parser.read_record(&mut self.cells).expect("the row is text, and in memory");
-        check_quotes(&self.cells, &self.parser.get_ref().row, line)?;
+        check_quotes(&self.cells, &self.parser.get_ref().row, line, &mut self.quoted)?;
         Ok(!self.cells.as_slice().is_empty())
     }
 }
@@ -187,11 +204,19 @@ impl Rows for TableReader {
 }
 
 /// Checks the parsed cells against the raw text, because the parser silently drops a stray quote.
-fn check_quotes(cells: &StringRecord, raw: &[u8], line: u64) -> Result<(), FileProblem> {
+/// Notes which cells are `quoted`.
+fn check_quotes(
+    cells: &StringRecord,
+    raw: &[u8],
+    line: u64,
+    quoted: &mut Vec<bool>,
+) -> Result<(), FileProblem> {
     let mut rest = raw;
+    quoted.clear();
 
     // Expect each cell at the start of the remaining text.
     for cell in cells {
+        quoted.push(rest.starts_with(b"\""));
         let after_cell = match rest.strip_prefix(b"\"") {
             Some(quoted) => strip_quoted(quoted, cell),
             None => rest.strip_prefix(cell.as_bytes()),

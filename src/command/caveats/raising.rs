@@ -120,9 +120,9 @@ pub(super) fn percentiles(sample: &ClientsSample) -> [(&'static str, u64, u64); 
 }
 
 fn missing_keys(report: &ClientsReport, sample: &ClientsSample) -> Option<Caveat> {
-    let ClientsOptions { keys, value_size, trace_reads, .. } = report.options;
+    let ClientsOptions { keys, value_size, trace, .. } = report.options;
     let (missing, reads) = (report.empty_reads, sample.reads.count);
-    let source = match trace_reads {
+    let source = match trace {
         Some(_) if missing > 0 => KeySource::Trace,
         _ if missing <= reads / 10 => return None,
         // Simulated clients preload their keys, so loading them by hand would not help.

@@ -174,9 +174,10 @@ impl Args {
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
 
         let files = kind.files(&text);
-        // `-` means standard input or output. Only the data commands `load` and `dump` accept it.
-        if files.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
-            let expected = "a file name (only `load` and `dump` take `-`)";
+        // `-` means standard input or output. Only the commands that move keys accept it.
+        let takes_stream = self.spec.need == Need::Data || self.spec.name == "clients";
+        if files.iter().any(|path| paths::is_stream(path)) && !takes_stream {
+            let expected = "a file name (only `load`, `dump` and `--trace` take `-`)";
             return Err(UsageError::BadArgument {
                 command: self.spec.name,
                 usage: self.spec.short_usage(),

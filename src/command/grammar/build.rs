@@ -157,7 +157,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
     };
-    let trace = files::trace(args)?;
+    let trace = files::trace(args, load)?;
     let preset = args.flag("--workload", Preset::from_name);
 
     // Reject flags that conflict, or that would have no effect.
@@ -176,7 +176,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     }
     // Without an end, the rows of the report or the keys would fill the memory.
     if !args.has("--for") {
-        if args.has("--every") {
+        if args.has("--every") && trace.is_none() {
             return Err(args.bad_flag("--every", "needs `--for`"));
         }
         if preset == Some(Preset::YcsbD) {
@@ -188,7 +188,6 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
 
     let defaults = match preset {
         Some(preset) => ClientsOptions::from_preset(load, preset),
-        None if trace.is_some() => ClientsOptions { reads: 1.0, ..ClientsOptions::new(load) },
         None => ClientsOptions::new(load),
     };
     let duration = args.flag("--for", units::duration).unwrap_or(defaults.duration);

@@ -9,6 +9,7 @@ use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions};
 
+use crate::command::paths::is_stream;
 use crate::command::settings::{self, Override, Setting};
 use crate::command::sweep::Sweep;
 
@@ -138,6 +139,21 @@ pub struct TraceFile {
     /// The layout of a table, with its format and the column of its keys. Without one, each line is
     /// a key.
     pub table: Option<FileLayout>,
+    /// `--time`: a column, perhaps with a unit.
+    pub time: Option<String>,
+    /// `--op`
+    pub op: Option<String>,
+    /// `--size`
+    pub size: Option<String>,
+    /// `--rate`, to which the times are scaled.
+    pub rate: Option<usize>,
+}
+
+impl TraceFile {
+    /// Returns true if playing it may change the user's keys.
+    pub fn writes(&self) -> bool {
+        self.op.is_some() || self.size.is_some()
+    }
 }
 
 /// A command that begins or ends a transaction. Without a `name`, it acts on the current one.
@@ -258,7 +274,7 @@ pub enum SimulatorCommand {
     /// `goto TIME`
     GoTo { time: Time },
     /// `clients N [--mix R/W] [--for D] [--consistency L] [--trace FILE]`
-    Clients(ClientsOptions, Option<TraceFile>),
+    Clients(ClientsOptions, Option<Box<TraceFile>>),
     /// `clients stop`
     StopClients,
     /// `config [NAME]`
@@ -327,6 +343,21 @@ pub enum JournalCommand {
 }
 
 impl Command {
+    /// If it reads standard input, returns its form, and that of a shell command which may do so.
+    pub(crate) fn stream_reader(&self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Command::Bulk(BulkCommand::Load { path, .. }) if is_stream(path) => {
+                Some(("load -", "kvsim load -"))
+            }
+            Command::Simulator(SimulatorCommand::Clients(_, Some(trace)))
+                if is_stream(&trace.path) =>
+            {
+                Some(("clients --trace -", "kvsim -c 'clients --trace -'"))
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the keys that the command names.
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {

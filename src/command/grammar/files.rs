@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use kvsim_sim::api::Load;
+
 use super::args::Args;
 use super::command::{BulkCommand, Command, Delimiter, FileFormat, FileLayout, TraceFile};
 use crate::command::UsageError;
@@ -19,8 +21,16 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
 }
 
 /// Returns the file of `clients --trace`, if that flag is given.
-pub(super) fn trace(args: &Args) -> Result<Option<TraceFile>, UsageError> {
-    let table_flag = args.first_given(&["--key", "--as", "--delimiter", "--no-header"]);
+pub(super) fn trace(args: &Args, load: Load) -> Result<Option<Box<TraceFile>>, UsageError> {
+    let table_flag = args.first_given(&[
+        "--key",
+        "--time",
+        "--op",
+        "--size",
+        "--as",
+        "--delimiter",
+        "--no-header",
+    ]);
     let Some(path) = args.flag("--trace", |text| Some(PathBuf::from(text))) else {
         return match table_flag {
             Some("--key") => {
@@ -30,14 +40,26 @@ pub(super) fn trace(args: &Args) -> Result<Option<TraceFile>, UsageError> {
             None => Ok(None),
         };
     };
-    if let Some(flag) =
-        args.first_given(&["--mix", "--zipf", "--keys", "--workload", "--value-size"])
-    {
+    if let Some(flag) = args.first_given(&["--mix", "--zipf", "--keys", "--workload"]) {
         return Err(args.bad_flag(flag, "cannot be used with `--trace`"));
     }
+    if args.has("--value-size") && args.has("--size") {
+        return Err(args.bad_flag("--value-size", "cannot be used with `--size`"));
+    }
+    if args.has("--value-size") && !args.has("--op") {
+        return Err(args.bad_flag("--value-size", "needs `--op`, or the trace writes nothing"));
+    }
+    let rate = match load {
+        Load::Rate(rate) => args.has("--rate").then_some(rate),
+        Load::Clients(_) if args.has("--time") => {
+            let problem = "cannot be used with a number of clients, which wait for responses";
+            return Err(args.bad_flag("--time", problem));
+        }
+        Load::Clients(_) => None,
+    };
 
-    match table_flag {
-        None => Ok(Some(TraceFile { path, table: None })),
+    let table = match table_flag {
+        None => None,
         Some("--key") => {
             let mut layout = layout(args);
             // To `load` this extension means kvsim's native format, which has no columns.
@@ -45,10 +67,14 @@ pub(super) fn trace(args: &Args) -> Result<Option<TraceFile>, UsageError> {
                 layout.format.get_or_insert(FileFormat::Tsv);
             }
             check_layout(args, &layout, &path)?;
-            Ok(Some(TraceFile { path, table: Some(layout) }))
+            Some(layout)
         }
-        Some(flag) => Err(args.bad_flag(flag, "needs `--key`, which names the column of the keys")),
-    }
+        Some(flag) => {
+            return Err(args.bad_flag(flag, "needs `--key`, which names the column of the keys"));
+        }
+    };
+    let [time, op, size] = ["--time", "--op", "--size"].map(|flag| args.flag_text(flag));
+    Ok(Some(Box::new(TraceFile { path, table, time, op, size, rate })))
 }
 
 fn layout(args: &Args) -> FileLayout {

@@ -168,7 +168,8 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--rate",
         required("R", ArgKind::Count),
-        "sends R requests per second without waiting for responses (default: 100)",
+        "sends R requests per second without waiting for responses (default: 100). With `--time`, \
+         speeds the log up or slows it down to this mean",
     ),
     option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (default: 50/50)"),
     option(
@@ -220,15 +221,38 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--every",
         required("D", ArgKind::Lifetime),
-        "also reports each interval of this length, as a table and as plots (needs `--for`)",
+        "also reports each interval of this length, as a table and as plots (needs `--for` or \
+         `--trace`)",
     ),
     option(
         "--trace",
         FILE,
-        "reads the keys in this file, one per line and in that order, and then stops. It writes \
-         nothing (simulator only)",
+        "reads the keys in this file, one per line and in that order, and then stops (simulator \
+         only). `-` is standard input, which `zcat` or `awk` can feed. Spaces around a key count \
+         only inside quotes",
     ),
     option("--key", COLUMN, "the trace is a table, and this column or JSON field has the keys"),
+    option(
+        "--time",
+        COLUMN,
+        "sends each row at its time since the first: a number of seconds, or a date and time such \
+         as 2027-01-08 20:00:00.123+01. `ts:ms` names a unit: s, ms, us or ns. Rows are spread at \
+         random over the log's resolution, which is at most a second. A row that is up to a minute \
+         late is sent at once. A log may span 31 days",
+    ),
+    option(
+        "--op",
+        COLUMN,
+        "says whether a row reads, writes or deletes, in the words of Redis, memcached or HTTP, \
+         such as GET, set, POST and del. Other rows are skipped. A write stores a made-up value \
+         in your key, so this runs only in memory",
+    ),
+    option(
+        "--size",
+        COLUMN,
+        "the bytes of each value, at most `max-value`. A missing key that is read before it is \
+         written gets the first size above zero of those reads. This too runs only in memory",
+    ),
     Flag {
         summary: "that table is `csv`, `tsv` or `jsonl` (default: its extension)",
         ..FILE_FORMAT

@@ -9,12 +9,12 @@ use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
     CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, FromWarmup, HotKey,
     HotKeys, Increments, Load, LoadInterval, NodeUtilisation, OperationMetrics, Preload, Preset,
-    QueueDrops,
+    QueueDrops, TraceTiming,
 };
 
 use super::bands::{self, seconds};
 use super::metrics::by_kind;
-use super::{TextStyle, TextWriter, TimeBase, plot};
+use super::{TextStyle, TextWriter, TimeBase, plot, trace};
 use crate::command::caveats::Caveats;
 use crate::command::escape;
 use crate::command::findings::{Findings, Plot, Scale};
@@ -28,9 +28,9 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     if options.is_endless() {
         return out.line(&format!("Started {load}. `clients stop` ends them."));
     }
-    let end = if until == Time::NEVER && options.trace_reads.is_some() {
+    let end = if until == Time::NEVER && options.trace.is_some() {
         "until it ends".to_owned()
-    } else if options.trace_reads.is_some() {
+    } else if options.trace.is_some() && options.timing().is_none() {
         format!("until it ends, or until {}", clock(until))
     } else if until == Time::NEVER {
         format!("until they have written {}", counted(options.keys, "key"))
@@ -45,14 +45,17 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
 /// Returns a phrase such as `60 clients (writes only)`.
 fn describe(options: &ClientsOptions) -> String {
     let clients = match options.load {
+        _ if let Some(TraceTiming { mean_rate, .. }) = options.timing() => {
+            let rate = rate(mean_rate);
+            let noun = if rate == "1" { "request" } else { "requests" };
+            format!("{rate} {noun} per second on average")
+        }
         Load::Clients(clients) => counted(clients as u64, "client"),
         Load::Rate(rate) => format!("{} per second", counted(rate as u64, "request")),
     };
     let mut mix = match options.preset {
         Some(workload) => workload.name().to_owned(),
-        None if let Some(reads) = options.trace_reads => {
-            format!("a trace of {}", counted(reads, "read"))
-        }
+        None if let Some(facts) = options.trace => trace::mix(facts),
         None if options.reads == 0.0 => "writes only".to_owned(),
         None if options.reads == 1.0 => "reads only".to_owned(),
         None => format!("{} reads", percent(options.reads).replace(".0%", "%")),
@@ -160,6 +163,7 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     }
     keys_read(out, report);
     hot_keys(out, report);
+    trace::busiest_second(out, report);
     rates(out, report);
     drops(out, report);
 
@@ -255,12 +259,12 @@ fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
     let Some(hit_rate) = hit_rate(report) else { return };
     let keys = match report.existing_keys {
         Some(keys) => format!("the cluster's {}", counted(keys, "key")),
-        None if report.options.trace_reads.is_some() => "the trace's keys".to_owned(),
+        None if report.options.trace.is_some() => "the trace's keys".to_owned(),
         None if report.options.preset == Some(Preset::YcsbD) => "the latest keys".to_owned(),
         None => format!("the clients' {}", counted(report.options.keys, "key")),
     };
     out.line(&format!("Reads of {keys} had a cache hit rate of {hit_rate}."));
-    if report.options.trace_reads.is_some() && report.empty_reads == 0 {
+    if report.options.trace.is_some() && report.empty_reads == 0 {
         out.dim("Every read found its key.");
     }
 }

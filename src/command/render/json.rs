@@ -210,8 +210,12 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Travelled { direction, commands, .. } => {
             merge([json!({ direction.name(): commands }), derived(response)])
         }
-        Response::ClientsStarted { options, until, preload } => {
-            clients_started(options, *until, *preload)
+        Response::ClientsStarted { options, until, preload, reading } => {
+            let mut object = clients_started(options, *until, *preload);
+            if reading.is_some() {
+                object["trace"] = merge([derived(options.trace), derived(reading)]);
+            }
+            object
         }
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Settings(settings) => merge(settings.iter().map(setting)),
@@ -720,7 +724,8 @@ fn clients_load(options: &ClientsOptions) -> Value {
     merge([
         derived(options.load),
         optional("workload", options.preset.map(Preset::name)),
-        optional("trace_reads", options.trace_reads),
+        optional("trace_reads", options.trace.map(|trace| trace.reads)),
+        optional("trace", options.trace),
     ])
 }
 

@@ -21,7 +21,7 @@ use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, activity, balance, clients, each_node, explain, faults,
     findings, membership, metrics, nodes, ring, ring_change, settings, show, status, storage,
-    sweep, transaction, verdict,
+    sweep, trace, transaction, verdict,
 };
 use crate::command::error::CommandError;
 use crate::command::index::HelpSubject;
@@ -182,11 +182,14 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }
-        Response::ClientsStarted { options, until, preload } => {
+        Response::ClientsStarted { options, until, preload, reading } => {
             if let Some(preload) = preload {
                 clients::preloaded(out, *preload);
             }
-            clients::started(out, options, *until)
+            clients::started(out, options, *until);
+            if let Some(reading) = reading {
+                trace::started(out, options, reading);
+            }
         }
         Response::ClientsEnded(report) => clients::ended(out, report),
         Response::Settings(all) => settings::list(out, all),

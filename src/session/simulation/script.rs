@@ -150,6 +150,7 @@ fn caveat(entry: &Entry) -> Option<String> {
         }
         Some(path) if paths::is_stream(path) => return None,
         Some(_) => "fails while its file exists",
+        _ if command.stream_reader().is_some() => "needs the same standard input, and `--trust`",
         _ if entry.file.is_some() => "needs its file to be unchanged",
         _ => return None,
     };

@@ -8,9 +8,9 @@
 //! In a [closed loop](Load::Clients), each client waits for its reply before its next request. In
 //! an [open loop](Load::Rate), requests arrive at a given rate, regardless of the replies.
 //!
-//! Clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and their
-//! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt writes a
-//! unique value, so all keys but the counters qualify for the fast linearizability check.
+//! Without a trace, clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and
+//! their [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt
+//! writes a unique value, so all keys but the counters qualify for the fast linearizability check.
 //!
 //! A workload [with counters](ClientsOptions::has_counters) gets new ones for each run. They start
 //! at 0, and no late write of an earlier run can change them.
@@ -29,8 +29,11 @@ mod keys;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod traced;
 
 pub use timeline::{FaultLog, FaultPeriod, MAX_FAULT_SPANS};
+pub(crate) use traced::made_up_value;
+pub use traced::{Slot, TracedAction, TracedRequest};
 
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Duration, Key, KeyChange, LimitError, Time, Value, parse_integer};
@@ -41,7 +44,7 @@ use self::timeline::{Ending, Sampler, Timeline};
 use super::Error;
 use super::report::{
     ClientsOptions, ClientsReport, ClientsSample, Increments, Load, MAX_RATE, NodeUtilisation,
-    OpReport, Preset, Stall,
+    OpReport, Preset, Stall, TraceFacts,
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
@@ -69,6 +72,7 @@ pub struct Workload {
     reads: OpStats,
     writes: OpStats,
     increments: OpStats,
+    deletes: OpStats,
     /// In a closed loop, the requests that a client has waited for, with or without a response.
     waits: OpStats,
     /// The outcomes of all writes. Unlike the other counts, these include the warm-up, as counters
@@ -87,8 +91,8 @@ pub struct Workload {
 pub struct WorkloadRequest {
     /// The number of its key, from 0.
     pub(crate) key: u64,
-    /// The key from a trace, which takes the place of that number.
-    pub(crate) traced_key: Option<Key>,
+    /// The key from a trace, which takes the place of that number, and what to do with it.
+    pub(crate) traced: Option<(Key, TracedAction)>,
     is_write: bool,
     probe: Option<Probe>,
     /// True while its next attempt is a get. Some workloads write by read-modify-write, which
@@ -109,6 +113,24 @@ pub struct WorkloadRequest {
 }
 
 impl WorkloadRequest {
+    /// Returns a get of the key with the number 0.
+    fn new(arrived: Duration) -> WorkloadRequest {
+        WorkloadRequest {
+            key: 0,
+            traced: None,
+            is_write: false,
+            probe: None,
+            reads_next: true,
+            has_just_read: false,
+            counter: 0,
+            arrived,
+            at_coordinator: None,
+            retries: 0,
+            is_indeterminate: false,
+            was_unanswered: false,
+        }
+    }
+
     /// Takes the time that a coordinator `took`. Both halves of a read-modify-write count.
     pub(crate) fn note_time_at_coordinator(&mut self, took: Duration) {
         let read = self.at_coordinator.filter(|_| self.has_just_read);
@@ -166,7 +188,11 @@ impl Workload {
             Load::Rate(rate) => {
                 check("`--rate`", rate as u64, 1, MAX_RATE)?;
                 let max_rate = MAX_BYTES_PER_SECOND / options.value_size.max(1);
-                check("`--rate` with this `--value-size`", rate as u64, 1, max_rate)?;
+                let (setting, rate) = match options.timing() {
+                    Some(timing) => ("the highest rate with these sizes", timing.highest_rate),
+                    None => ("`--rate` with this `--value-size`", rate as u64),
+                };
+                check(setting, rate, 1, max_rate)?;
             }
         }
 
@@ -178,11 +204,24 @@ impl Workload {
         let max_backoff_ms = (MAX_BACKOFF.as_micros() / 1_000) as usize;
         check("`--backoff` in ms", backoff_ms, 0, max_backoff_ms)?;
 
-        let intervals = match options.every {
-            Some(every) => options.duration.as_micros().div_ceil(every.as_micros().max(1)),
-            None => 1,
+        let Some(every) = options.every else { return Ok(()) };
+        let intervals = |length: Duration| length.as_micros().div_ceil(every.as_micros().max(1));
+        let length = match (options.trace, options.load) {
+            (None, _) => {
+                let setting = "`--for` divided by `--every`";
+                return check(setting, intervals(options.duration), 1, MAX_INTERVALS);
+            }
+            (Some(TraceFacts { timing: Some(timing), .. }), _) => timing.span,
+            (Some(trace), Load::Rate(rate)) => {
+                Duration::from_micros(trace.rows() * Duration::SECOND.as_micros() / rate as u64)
+            }
+            // A closed loop takes at least this long. Its last interval has whatever is left.
+            (Some(trace), Load::Clients(_)) => {
+                Duration::from_micros(trace.rows() * Duration::SECOND.as_micros() / MAX_RATE as u64)
+            }
         };
-        check("`--for` divided by `--every`", intervals, 1, MAX_INTERVALS)
+        let setting = "the trace's length divided by `--every`";
+        check(setting, intervals(length.min(options.duration)), 1, MAX_INTERVALS)
     }
 
     pub fn new(options: ClientsOptions, started: Time) -> Workload {
@@ -197,6 +236,7 @@ impl Workload {
             reads: OpStats::default(),
             writes: OpStats::default(),
             increments: OpStats::default(),
+            deletes: OpStats::default(),
             waits: OpStats::default(),
             all_writes: Increments::default(),
             empty_reads: 0,
@@ -248,6 +288,18 @@ impl Workload {
         Duration::from_micros(self.last_arrival_us as u64).min(self.options.duration)
     }
 
+    /// Like [`Workload::next_arrival`], for a request in this `slot`. Without one the trace has no
+    /// more requests.
+    pub(crate) fn next_arrival_in(&mut self, slot: Option<Slot>, rng: &mut Rng) -> Duration {
+        let (Some(slot), Some(timing)) = (slot, self.options.timing()) else {
+            return self.options.duration;
+        };
+        self.last_arrival_us = slot.draw(self.last_arrival_us, rng);
+        // Rounding must not push the last row out of the run.
+        let micros = (self.last_arrival_us as u64).min(timing.span.as_micros() - 1);
+        Duration::from_micros(micros).min(self.options.duration)
+    }
+
     /// Draws a request that has `arrived` at this time.
     pub fn begin(&mut self, arrived: Duration, rng: &mut Rng) -> WorkloadRequest {
         self.timeline.on_arrival(arrived);
@@ -265,20 +317,34 @@ impl Workload {
 
         let reads_next = !is_write || self.write_kind() == OperationKind::GetAndPut;
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
-        WorkloadRequest {
-            key,
-            traced_key: None,
-            is_write,
-            probe,
-            reads_next,
-            has_just_read: false,
-            counter: 0,
-            arrived,
-            at_coordinator: None,
-            retries: 0,
-            is_indeterminate: false,
-            was_unanswered: false,
-        }
+        WorkloadRequest { key, is_write, probe, reads_next, ..WorkloadRequest::new(arrived) }
+    }
+
+    /// Begins the request of a trace that has `arrived` at this time.
+    pub(crate) fn begin_traced(
+        &mut self,
+        arrived: Duration,
+        TracedRequest { key, action, .. }: TracedRequest,
+    ) -> WorkloadRequest {
+        self.timeline.on_arrival(arrived);
+        let is_write = action != TracedAction::Get;
+        let traced = Some((key, action));
+        WorkloadRequest { traced, is_write, reads_next: !is_write, ..WorkloadRequest::new(arrived) }
+    }
+
+    /// Like [`Workload::attempt`], if the request comes from a trace.
+    pub(crate) fn attempt_traced(&mut self, request: &WorkloadRequest) -> Option<(Key, KeyAction)> {
+        let (key, action) = request.traced.clone()?;
+        self.timeline.on_attempt(request.arrived);
+        let action = match action {
+            TracedAction::Get => KeyAction::Get,
+            TracedAction::Delete => KeyAction::Delete,
+            TracedAction::Put { size } => {
+                self.writes_begun += 1;
+                KeyAction::Put(made_up_value(self.started, self.writes_begun, size))
+            }
+        };
+        Some((key, action))
     }
 
     /// Returns the key and the action of a request's next attempt.
@@ -432,8 +498,9 @@ impl Workload {
             self.waits.ended(status, Some(took));
         }
 
-        let stats = match request.probe {
-            Some(Probe::Counter(_)) => &mut self.increments,
+        let stats = match (request.probe, &request.traced) {
+            (Some(Probe::Counter(_)), _) => &mut self.increments,
+            (_, Some((_, TracedAction::Delete))) => &mut self.deletes,
             _ if request.is_write => &mut self.writes,
             _ => &mut self.reads,
         };
@@ -486,6 +553,9 @@ impl Workload {
         if self.options.has_probes {
             operations.push(self.increments.report(OperationKind::Increment));
         }
+        if self.options.trace.is_some_and(|trace| trace.deletes > 0) {
+            operations.push(self.deletes.report(OperationKind::Delete));
+        }
         operations.push(self.reads.report(OperationKind::Get));
 
         ClientsReport {
@@ -501,6 +571,7 @@ impl Workload {
             preloaded: None,
             cache: None,
             hot_keys: None,
+            busiest_second_key: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
             stopped_by: None,

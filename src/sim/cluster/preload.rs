@@ -11,14 +11,14 @@
 //!
 //! Tests: `tests/integration/cluster/client_keys.rs`, `tests/integration/cli/leftovers.rs`.
 
-use std::slice::Chunks;
+use std::mem;
 use std::task::Poll;
 
 use kvsim_core::types::{Key, Level, NodeId, Time};
 
 use super::{Cluster, Trace, WorkloadState};
 use crate::api::latency::Latency;
-use crate::api::workload::{is_named_by_clients, preloaded_value};
+use crate::api::workload::{is_named_by_clients, made_up_value, preloaded_value};
 use crate::api::{ClientsOptions, Error, KeyAction, Preload, RequestOptions, StorageError};
 use crate::world::World;
 
@@ -35,15 +35,15 @@ impl Cluster {
         self.start_clients_on(options, None)
     }
 
-    /// Like [`Cluster::start_clients`], but with a `trace` the clients take their keys from it, and
-    /// nothing is written first.
+    /// Like [`Cluster::start_clients`], but with a `trace` the clients take their requests from
+    /// it, and only the keys that it expects are written first.
     #[doc(hidden)]
     pub fn start_clients_on(
         &mut self,
         options: ClientsOptions,
         trace: Option<Trace>,
     ) -> Result<Preload, Error> {
-        let keys = WorkloadState::prepare(&self.world, &self.observers, options, trace)?;
+        let mut keys = WorkloadState::prepare(&self.world, &self.observers, options, trace)?;
         self.stop_clients();
         if self.workload.is_running() {
             return Err(StorageError::Interrupted.into());
@@ -51,11 +51,14 @@ impl Cluster {
 
         self.workload.has_run = true;
         let started = self.world.now;
-        let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
         let level = options.level.unwrap_or(self.world.config.levels.write);
-        let put = |now| KeyAction::Put(preloaded_value(now, options.value_size));
+        let to_preload = mem::take(&mut keys.to_preload);
+        let put = |size, now| match options.trace {
+            Some(_) => KeyAction::Put(made_up_value(now, 0, Some(size))),
+            None => KeyAction::Put(preloaded_value(now, size)),
+        };
         let bytes_before = self.inspect().bytes_written();
-        let preloaded = self.write_batches(keys.to_preload.chunks(batch_keys), level, put)?;
+        let preloaded = self.write_batches(batches(&to_preload), level, put)?;
         self.observers.metrics.preloaded_bytes += self.inspect().bytes_written() - bytes_before;
 
         self.workload.start(&mut self.world, &mut self.observers, options, keys, preloaded);
@@ -74,21 +77,21 @@ impl Cluster {
             return Ok(0);
         }
         let stored = self.world.stored_keys_where(|key| is_named_by_clients(key.bytes()));
-        let mut keys: Vec<&[u8]> = stored.keys.iter().map(Key::bytes).collect();
+        let mut keys: Vec<(Key, usize)> = stored.keys.iter().map(|key| (key.clone(), 0)).collect();
         // The scan has no defined order, and the same seed must give the same run.
-        keys.sort_unstable();
+        keys.sort_unstable_by(|(one, _), (other, _)| one.bytes().cmp(other.bytes()));
         // On a slow network the deletes would time out, or use up the TTLs of the user's keys.
         self.world.network.set_latency(Some(Latency::Constant { ms: DELETE_LATENCY_MS }));
-        self.write_batches(keys.chunks(BATCH_KEYS), Level::Quorum, |_| KeyAction::Delete)
+        self.write_batches(batches(&keys), Level::Quorum, |_, _| KeyAction::Delete)
     }
 
-    /// Writes one batch of keys after the other, with the `action` for the time at which the batch
-    /// starts. Returns how many writes were acknowledged.
-    fn write_batches(
+    /// Writes one batch of keys after the other, with the `action` for a key's size and the time
+    /// at which its batch starts. Returns how many writes were acknowledged.
+    fn write_batches<'a>(
         &mut self,
-        batches: Chunks<'_, impl AsRef<[u8]>>,
+        batches: impl Iterator<Item = &'a [(Key, usize)]>,
         level: Level,
-        action: impl Fn(Time) -> KeyAction,
+        action: impl Fn(usize, Time) -> KeyAction,
     ) -> Result<u64, Error> {
         // The world recognizes these writes by their range of operation ids.
         let first = self.world.clients.next_operation;
@@ -99,7 +102,8 @@ impl Cluster {
                 return Err(StorageError::Interrupted.into());
             }
             let began = self.world.now;
-            acknowledged += self.write_batch(batch, level, &action(began));
+            let writes = batch.iter().map(|(key, size)| (key.clone(), action(*size, began)));
+            acknowledged += self.write_batch(writes, level);
             // On a network this slow, every further batch would wait for a timeout too.
             if self.world.now.since(began) >= self.world.config.timeout {
                 break;
@@ -109,15 +113,14 @@ impl Cluster {
     }
 
     /// Writes `keys` concurrently, and returns how many writes were acknowledged.
-    fn write_batch(&mut self, keys: &[impl AsRef<[u8]>], level: Level, action: &KeyAction) -> u64 {
+    fn write_batch(&mut self, keys: impl Iterator<Item = (Key, KeyAction)>, level: Level) -> u64 {
         // Observers see a write as it starts, and must already find its id in the preload's range.
         // So leave the range unbounded until all writes have started.
         self.world.clients.preload.end = u64::MAX;
         let mut writes = Vec::new();
-        for key in keys {
-            if let Ok(key) = Key::new(key)
-                && let Some(route) = choose_route(&self.world, &key, level)
-                && let Ok(id) = self.start_recorded(key, action.clone(), &route)
+        for (key, action) in keys {
+            if let Some(route) = choose_route(&self.world, &key, level)
+                && let Ok(id) = self.start_recorded(key, action, &route)
             {
                 writes.push(id);
             }
@@ -136,6 +139,19 @@ impl Cluster {
         }
         acknowledged
     }
+}
+
+/// Splits keys with the sizes of their values into batches.
+fn batches(keys: &[(Key, usize)]) -> impl Iterator<Item = &[(Key, usize)]> {
+    let (mut count, mut bytes) = (0, 0);
+    keys.chunk_by(move |(_, size), (_, next_size)| {
+        (count, bytes) = (count + 1, bytes + size);
+        let has_room = count < BATCH_KEYS && bytes + next_size <= BATCH_BYTES;
+        if !has_room {
+            (count, bytes) = (0, 0);
+        }
+        has_room
+    })
 }
 
 /// Chooses the coordinator and the consistency level of a write. Returns `None` if no replica

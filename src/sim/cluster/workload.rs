@@ -51,7 +51,7 @@ use super::observers::Observers;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
     ClientsOptions, ClientsReport, ClientsSample, Error, Increments, KeyRequest, Load, MAX_RATE,
-    NodeUtilisation, OpReport, QueueCounts, QueueDrops, ReadReport, RequestOptions,
+    NodeUtilisation, OpReport, QueueCounts, QueueDrops, ReadReport, RequestOptions, TraceTiming,
 };
 use crate::world::World;
 use crate::world::event::SimEvent;
@@ -148,10 +148,10 @@ impl WorkloadState {
             return Err(Error::NoNodes);
         }
         Workload::check(options, world.config.max_value)?;
-        if trace.is_some() {
-            return Ok(KeySet { own: options.keys, trace, ..KeySet::default() });
+        match trace {
+            Some(trace) => KeySet::of_trace(world, &observers.checkers.acks, &options, trace),
+            None => KeySet::choose(world, &observers.checkers.acks, &options),
         }
-        KeySet::choose(world, &observers.checkers.acks, &options)
     }
 
     /// Starts a prepared run, and schedules its first requests. The previous run must have ended.
@@ -177,6 +177,7 @@ impl WorkloadState {
             trace: keys.trace,
             trace_error: None,
             key_counter: KeyCounter::default(),
+            in_busiest_second: KeyCounter::default(),
             preloaded,
             reads: ReadCounts::default(),
             advance: None,
@@ -254,7 +255,7 @@ impl WorkloadState {
     /// Returns the time at which the last run has ended, if it followed a trace.
     pub(super) fn trace_end(&self) -> Option<Time> {
         let (report, end) = self.last_report.as_ref()?;
-        report.options.trace_reads.map(|_| *end)
+        report.options.trace.map(|_| *end)
     }
 
     /// Returns the last `advance` in which the clients of the last run ran. Without such an
@@ -322,17 +323,18 @@ impl WorkloadState {
             None => clients.begin(world, elapsed)?,
         };
 
-        let (key, action) = clients.workload.attempt(&request);
-        let key = match (&request.traced_key, clients.other_key(request.key)) {
-            (Some(traced), _) => Ok(traced.clone()),
-            (None, Some(other)) => Key::new(other),
-            (None, None) => Key::new(key),
+        let (key, action) = match clients.workload.attempt_traced(&request) {
+            Some((key, action)) => (Ok(key), action),
+            None => {
+                let (own, action) = clients.workload.attempt(&request);
+                (clients.other_key(request.key).map_or_else(|| Key::new(own), Key::new), action)
+            }
         };
         if let Ok(key) = &key
             && is_new
             && clients.workload.is_measured(&request)
         {
-            clients.key_counter.add(key);
+            clients.count_key(key, elapsed);
         }
 
         // Choose a random coordinator among the nodes that can serve.
@@ -463,10 +465,13 @@ impl WorkloadState {
             report.existing_keys = Some(report.options.keys + clients.other_keys.len() as u64);
         }
         report.preloaded = Some(clients.preloaded);
-        report.hot_keys = clients.key_counter.hot_keys(|key| {
+        let primary_of = |key: &Key| {
             let primary = world.topology.replicas(key.token()).as_slice().first()?;
             Some(world.hosts.name(*primary))
-        });
+        };
+        report.hot_keys = clients.key_counter.hot_keys(primary_of);
+        report.busiest_second_key =
+            clients.in_busiest_second.standing_out_from(&clients.key_counter, primary_of);
         report.stopped_by = clients.trace_error;
         report.total.busiest = clients.busiest;
         if let Some(faults) = observers.faults.take() {
@@ -487,11 +492,13 @@ struct SimulatedClients {
     workload: Workload,
     /// The keys that the clients read besides their own.
     other_keys: Vec<Vec<u8>>,
-    /// The keys that they read instead of all those.
+    /// The requests that they send instead of drawing any.
     trace: Option<Trace>,
     trace_error: Option<Diagnostic>,
     /// The keys of the requests that began after the warm-up.
     key_counter: KeyCounter,
+    /// Those of them in the busiest second of a trace.
+    in_busiest_second: KeyCounter,
     /// The number of keys that were written before the run, so that reads find values.
     preloaded: u64,
     /// The reads of the requests that began after the warm-up.
@@ -571,22 +578,37 @@ impl SimulatedClients {
         if self.workload.is_over(elapsed) {
             return None;
         }
-        let traced_key = match self.trace.as_mut().map(Trace::take) {
-            None => None,
-            Some(Ok(key)) => Some(key?),
+        let request = match self.trace.as_mut().map(Trace::take) {
+            None => self.workload.begin(elapsed, &mut self.rng),
+            Some(Ok(traced)) => {
+                let traced = traced?;
+                // A row at the very end of an interval belongs to the next one.
+                if traced.slot.is_some() && self.workload.interval_end() == Some(elapsed) {
+                    self.end_interval(world);
+                    self.schedule_interval_end(world);
+                }
+                self.workload.begin_traced(elapsed, traced)
+            }
             Some(Err(error)) => {
                 self.trace_error = Some(error);
                 self.workload.stop_at(elapsed);
                 return None;
             }
         };
-
-        let mut request = self.workload.begin(elapsed, &mut self.rng);
-        request.traced_key = traced_key;
         if let Load::Rate(rate) = self.workload.options.load {
             self.schedule_arrival(world, rate);
         }
         Some(request)
+    }
+
+    /// Counts the key of a request that has arrived at the time `elapsed` since the start.
+    fn count_key(&mut self, key: &Key, elapsed: Duration) {
+        self.key_counter.add(key);
+        if let Some(TraceTiming { busiest_second: start, .. }) = self.workload.options.timing()
+            && (start..start + Duration::SECOND).contains(&elapsed)
+        {
+            self.in_busiest_second.add(key);
+        }
     }
 
     fn report(&self, now: Time) -> ClientsReport {
@@ -623,8 +645,13 @@ impl SimulatedClients {
 
     /// Schedules the next request of an open loop.
     fn schedule_arrival(&mut self, world: &mut World, rate: usize) {
-        let at = self.workload.started + self.workload.next_arrival(rate, &mut self.rng);
-        self.schedule_turn(world, at, None);
+        let arrival = match &mut self.trace {
+            Some(trace) if self.workload.options.timing().is_some() => {
+                self.workload.next_arrival_in(trace.next_slot(), &mut self.rng)
+            }
+            _ => self.workload.next_arrival(rate, &mut self.rng),
+        };
+        self.schedule_turn(world, self.workload.started + arrival, None);
     }
 
     fn schedule_interval_end(&mut self, world: &mut World) {

@@ -8,7 +8,12 @@ use serde_json::{Value, json};
 use crate::cli::{self, kvsim, objects, text};
 
 /// Runs `commands` in a directory with one file. Returns standard output and standard error.
-fn run_with(file: &str, bytes: &[u8], commands: &str, flags: &[&str]) -> (String, String) {
+pub(super) fn run_with(
+    file: &str,
+    bytes: &[u8],
+    commands: &str,
+    flags: &[&str],
+) -> (String, String) {
     let folder = tempfile::tempdir().expect("a directory");
     fs::write(folder.path().join(file), bytes).expect("a file");
     let output =
@@ -17,7 +22,7 @@ fn run_with(file: &str, bytes: &[u8], commands: &str, flags: &[&str]) -> (String
 }
 
 /// Returns the last report of clients.
-fn report_of(file: &str, bytes: &[u8], commands: &str, flags: &[&str]) -> Value {
+pub(super) fn report_of(file: &str, bytes: &[u8], commands: &str, flags: &[&str]) -> Value {
     let (out, errors) = run_with(file, bytes, commands, &[flags, &["--format=json"]].concat());
     let is_report = |reply: &Value| reply["command"] == "clients" && reply["done"] == true;
     objects(out.as_bytes()).into_iter().rfind(is_report).unwrap_or_else(|| panic!("{out}{errors}"))
@@ -70,7 +75,7 @@ fn trace_only_reads_and_counts_missing_keys() {
 fn every_form_of_a_trace_gives_the_same_run() {
     let utf16 = "\u{feff}key1\r\nkey2\r\nkey1\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     let utf16: Vec<u8> = utf16.collect();
-    let forms: [(&str, &[u8], &str); 9] = [
+    let forms: [(&str, &[u8], &str); 12] = [
         ("t", b"\xef\xbb\xbfkey1\r\n\r\nkey2\r\nkey1", ""),
         ("t", &utf16, ""),
         ("t.csv", b"time,id\n1,key1\n2,\"key2\"\n3,key1\n", "--key id"),
@@ -80,12 +85,27 @@ fn every_form_of_a_trace_gives_the_same_run() {
         ("t", b"1|key1\n2|key2\n3|key1\n", "--key 2 --as csv --delimiter '|' --no-header"),
         ("t.jsonl", b"{\"id\":\"key1\"}\n{\"id\":\"key2\"}\n{\"id\":\"key1\"}\n", "--key id"),
         ("t", b"key1\rkey2\rkey1\r", ""),
+        ("t", b"key1 \n  key2\n\"key1\"\n", ""),
+        ("t.csv", b"time,id\n1, key1\n2,key2 \n3, \"key1\"\n", "--key id"),
+        ("t", b"key1 \t1\n key2\t2\nkey1\t3\n", "--key 1 --as tsv --no-header"),
     ];
     let clean = report_of("t", b"key1\nkey2\nkey1\n", "fill 2; clients --trace t", &[]);
     assert_eq!([&clean["trace_reads"], &clean["empty_reads"]], [3, 0]);
     for (file, bytes, flags) in forms {
         let commands = format!("fill 2; clients --trace {file} {flags}");
         assert_eq!(report_of(file, bytes, &commands, &[]), clean, "{file} {flags}");
+    }
+}
+
+#[test]
+fn spaces_inside_quotes_belong_to_the_key() {
+    for (file, bytes, flags) in [
+        ("t", "\" a \"\n", ""),
+        ("t.csv", "id\n\" a \"\n", "--key id"),
+        ("t.jsonl", "{\"id\":\" a \"}\n", "--key id"),
+    ] {
+        let commands = format!("put ' a ' 1; clients --trace {file} {flags}");
+        assert_eq!(report_of(file, bytes.as_bytes(), &commands, &[])["empty_reads"], 0, "{file}");
     }
 }
 

@@ -207,14 +207,14 @@ impl ParsedFile {
 
     /// Returns the first line whose `copies` no longer fit into the simulator's memory.
     fn line_beyond_memory(&self, copies: u64) -> io::Result<Option<u64>> {
-        let fits = |memory: u64| memory * copies <= MAX_MEMORY_GIB << 30;
+        let fits = |memory: u64| fits_into_memory(memory, copies);
         if fits(self.totals.memory) {
             return Ok(None);
         }
         let mut memory = 0;
         for row in self.rows.iter() {
             let Pair { line, key, value, .. } = row?;
-            memory += memory_for(&key, &value);
+            memory += memory_for(key.len() + value.len());
             if !fits(memory) {
                 return Ok(Some(line));
             }
@@ -251,7 +251,7 @@ impl Tally {
         is_superseded.push(false);
         totals.bytes += bytes;
         totals.largest_value = totals.largest_value.max(value.len());
-        totals.memory += memory_for(key, value);
+        totals.memory += memory_for(key.len() + value.len());
     }
 }
 
@@ -286,13 +286,18 @@ fn check_value(value: &[u8], max: usize) -> Result<(), LimitError> {
 
 /// Estimates the memory for one copy of a row, as measured with values of 100 bytes and 10 KB. A
 /// data directory needs as much when the session is replayed.
-fn memory_for(key: &[u8], value: &[u8]) -> u64 {
-    BYTES_PER_COPY + (key.len() + value.len()) as u64 * 3 / 2
+pub fn memory_for(row_bytes: usize) -> u64 {
+    BYTES_PER_COPY + row_bytes as u64 * 3 / 2
+}
+
+/// Returns true if the simulator has room for that many `copies` of what takes this `memory`.
+pub fn fits_into_memory(memory: u64, copies: u64) -> bool {
+    memory * copies <= MAX_MEMORY_GIB << 30
 }
 
 /// Parsing ends at this many bad rows, because a pipe may never end.
 const MAX_BAD_ROWS: u64 = 1_000;
 /// The memory that the simulator may need for one file, by the estimate of [`memory_for`].
-const MAX_MEMORY_GIB: u64 = 4;
+pub const MAX_MEMORY_GIB: u64 = 4;
 /// The memory that a copy of a key takes in the simulator, whatever its size.
 const BYTES_PER_COPY: u64 = 400;

@@ -48,8 +48,46 @@ pub struct ClientsOptions {
     /// is overwritten, but the loss of a probe stays visible. One write in 8 goes to a key that is
     /// written only once, as in Jepsen's set workload, and one in 16 increments a counter.
     pub has_probes: bool,
-    /// The number of reads in the trace that the clients follow, if they have one.
-    pub trace_reads: Option<u64>,
+    /// The trace that the clients follow, if they have one.
+    pub trace: Option<TraceFacts>,
+}
+
+/// What a trace has.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+pub struct TraceFacts {
+    /// The number of rows that read.
+    pub reads: u64,
+    /// The number of those that write.
+    pub writes: u64,
+    /// The number of those that delete.
+    pub deletes: u64,
+    /// Its times, if the clients follow them.
+    #[serde(flatten)]
+    pub timing: Option<TraceTiming>,
+}
+
+impl TraceFacts {
+    /// Returns the number of requests.
+    pub fn rows(&self) -> u64 {
+        self.reads + self.writes + self.deletes
+    }
+}
+
+/// The times of a trace, as the clients play it.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize)]
+pub struct TraceTiming {
+    /// The time that it takes.
+    #[serde(rename = "span_us")]
+    pub span: Duration,
+    /// How many times as fast as the log that is, if it was scaled to a rate.
+    pub speed: Option<f64>,
+    /// The requests per second.
+    pub mean_rate: f64,
+    /// The requests in the busiest second.
+    pub highest_rate: u64,
+    /// The start of that second.
+    #[serde(rename = "busiest_second_us")]
+    pub busiest_second: Duration,
 }
 
 /// The arrival model (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
@@ -108,7 +146,7 @@ impl ClientsOptions {
             every: None,
             limits_keys: false,
             has_probes: false,
-            trace_reads: None,
+            trace: None,
         }
     }
 
@@ -138,7 +176,12 @@ impl ClientsOptions {
     pub fn is_endless(&self) -> bool {
         self.duration == Duration::MAX
             && self.preset != Some(Preset::YcsbLoad)
-            && self.trace_reads.is_none()
+            && self.trace.is_none()
+    }
+
+    /// Returns the times of the clients' trace, if they follow them.
+    pub fn timing(&self) -> Option<TraceTiming> {
+        self.trace?.timing
     }
 }
 
@@ -148,8 +191,9 @@ pub struct ClientsReport {
     /// Their workload.
     #[serde(skip)]
     pub options: ClientsOptions,
-    /// The metrics for the writes (`put`, `get+put` or `incr`), for the `incr` of probes if there
-    /// are any, and for `get`. Only successes have a latency, which is measured at the client.
+    /// The metrics for the writes (`put`, `get+put` or `incr`), for the `incr` of probes and the
+    /// deletes of a trace if there are any, and for `get`. Only successes have a latency, which is
+    /// measured at the client.
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.
     pub stall: Option<Stall>,
@@ -178,6 +222,10 @@ pub struct ClientsReport {
     /// The hot keys of simulated clients, if they had any.
     #[serde(flatten)]
     pub hot_keys: Option<HotKeys>,
+    /// The hottest key of a trace's [busiest second](TraceTiming::busiest_second), with its share
+    /// of that second, if that is far above its share at other times.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub busiest_second_key: Option<HotKey>,
     /// The time until the last request had ended.
     #[serde(rename = "virtual_us")]
     pub took: Duration,

@@ -14,6 +14,7 @@
 
 use kvsim_core::types::{Duration, Time};
 
+use super::MAX_INTERVALS;
 use crate::api::report::{
     ClientsReport, ClientsSample, FaultSpan, FromWarmup, Latencies, LoadInterval, NodeUtilisation,
 };
@@ -235,7 +236,14 @@ impl Timeline {
         if from >= self.duration {
             return None;
         }
-        let end = if self.is_warming_up() { self.warmup } else { from + self.every };
+        let end = if self.is_warming_up() {
+            self.warmup
+        } else if self.ended.len() < MAX_INTERVALS {
+            from + self.every
+        } else {
+            // Only a trace without times can take longer than was expected.
+            self.duration
+        };
         Some(end.min(self.duration))
     }
 

@@ -19,6 +19,8 @@ const HOT_FACTOR: f64 = 5.0;
 const MIN_REQUESTS: u64 = 30;
 /// and a share that matters to a node.
 const MIN_SHARE: f64 = 0.005;
+/// Within one second, it takes this share.
+const BURST_SHARE: f64 = 0.05;
 
 /// Counts the requests for each key.
 #[derive(Debug, Default)]
@@ -68,6 +70,23 @@ impl KeyCounter {
             keys: hottest.into_iter().map(describe).collect(),
             are_estimated: self.rounds > 0,
         })
+    }
+
+    /// Returns the hottest key, if it has a large share here, and at most half that among the other
+    /// requests of the `whole` run.
+    pub fn standing_out_from(
+        &self,
+        whole: &KeyCounter,
+        primary_of: impl Fn(&Key) -> Option<String>,
+    ) -> Option<HotKey> {
+        let (key, &count) =
+            self.counts.iter().min_by_key(|(key, count)| (u64::MAX - **count, key.bytes()))?;
+        let share = count as f64 / self.requests as f64;
+        let elsewhere = whole.counts.get(key).map_or(0, |all| all.saturating_sub(count));
+        let usual_share = elsewhere as f64 / (whole.requests - self.requests) as f64;
+        let stands_out =
+            count >= MIN_REQUESTS && share >= BURST_SHARE && share >= 2.0 * usual_share;
+        stands_out.then(|| HotKey { key: key.bytes().to_vec(), share, primary: primary_of(key) })
     }
 }
 

@@ -19,12 +19,11 @@ use crate::world::World;
 pub(in crate::cluster) struct KeySet {
     /// The number of own keys.
     pub own: u64,
-    /// The own keys that must be written before the run, so that reads find a value of the right
-    /// size.
-    pub to_preload: Vec<String>,
+    /// The keys that must be written before the run, each with the size that reads should find.
+    pub to_preload: Vec<(Key, usize)>,
     /// The keys that are only read, in byte order.
     pub others: Vec<Vec<u8>>,
-    /// The keys that are read instead of all those.
+    /// The requests that take the place of all those.
     pub trace: Option<Trace>,
 }
 
@@ -60,13 +59,12 @@ impl KeySet {
         let mut keys = KeySet { own: own_count, ..KeySet::default() };
         let mut is_own = vec![false; existing.len()];
         for key in (0..own_count).map(client_key) {
-            let Ok(index) = position(&key) else {
-                keys.to_preload.push(key);
-                continue;
-            };
-            is_own[index] = true;
-            if needs_resizing(world, &Key::new(&key)?, options.value_size) {
-                keys.to_preload.push(key);
+            let (place, key) = (position(&key), Key::new(key)?);
+            if let Ok(index) = place {
+                is_own[index] = true;
+            }
+            if place.is_err() || needs_resizing(world, &key, options.value_size) {
+                keys.to_preload.push((key, options.value_size));
             }
         }
 
@@ -75,6 +73,22 @@ impl KeySet {
             keys.others = others.map(|(key, _)| key).collect();
         }
         Ok(keys)
+    }
+
+    /// Finds the keys that a `trace` expects, and that the cluster lacks.
+    pub fn of_trace(
+        world: &World,
+        acks: &AckHistory,
+        options: &ClientsOptions,
+        mut trace: Trace,
+    ) -> Result<KeySet, Error> {
+        let mut to_preload = std::mem::take(&mut trace.expected);
+        if !to_preload.is_empty() {
+            let existing = existing_keys(world, acks)?;
+            let position = |key: &Key| existing.binary_search_by(|it| it[..].cmp(key.bytes()));
+            to_preload.retain(|(key, _)| position(key).is_err());
+        }
+        Ok(KeySet { own: options.keys, to_preload, others: Vec::new(), trace: Some(trace) })
     }
 }
 

@@ -1,31 +1,45 @@
-//! The keys that simulated clients read, in a given order.
+//! The requests that simulated clients send, in a given order.
 
 use std::fmt;
+use std::iter::Peekable;
 
 use kvsim_core::types::{Diagnostic, Key};
 
-/// The keys of a trace that the clients have not begun to read. They are fetched one at a time,
-/// because a trace may not fit into memory.
+use crate::api::workload::{Slot, TracedRequest};
+
+type Requests = Box<dyn Iterator<Item = Result<TracedRequest, Diagnostic>> + Send + Sync>;
+
+/// The requests of a trace that the clients have not begun. They are fetched one at a time, because
+/// a trace may not fit into memory.
 pub struct Trace {
-    /// Their number.
-    pub remaining: u64,
-    /// Returns the next of them. An error ends the run.
-    pub next_key: Box<dyn FnMut() -> Result<Key, Diagnostic> + Send + Sync>,
+    requests: Peekable<Requests>,
+    /// The keys that it expects to find, each with the size of its value.
+    pub(super) expected: Vec<(Key, usize)>,
 }
 
 impl Trace {
-    /// Returns the next key, or `None` after the last.
-    pub(super) fn take(&mut self) -> Result<Option<Key>, Diagnostic> {
-        if self.remaining == 0 {
-            return Ok(None);
-        }
-        self.remaining -= 1;
-        (self.next_key)().map(Some)
+    /// An error among the `requests` ends the run. Those of the `expected` keys that the cluster
+    /// lacks are preloaded, each with a value of its size.
+    pub fn new(
+        requests: impl Iterator<Item = Result<TracedRequest, Diagnostic>> + Send + Sync + 'static,
+        expected: Vec<(Key, usize)>,
+    ) -> Trace {
+        Trace { requests: (Box::new(requests) as Requests).peekable(), expected }
+    }
+
+    /// Returns the next request, or `None` after the last.
+    pub(super) fn take(&mut self) -> Result<Option<TracedRequest>, Diagnostic> {
+        self.requests.next().transpose()
+    }
+
+    /// Returns the slot of the next request, or `None` after the last. An error is due at once.
+    pub(super) fn next_slot(&mut self) -> Option<Slot> {
+        self.requests.peek()?.as_ref().map_or(Some(Slot::default()), |request| request.slot)
     }
 }
 
 impl fmt::Debug for Trace {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "a trace with {} more keys", self.remaining)
+        formatter.debug_struct("Trace").finish_non_exhaustive()
     }
 }
