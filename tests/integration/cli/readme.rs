@@ -179,19 +179,34 @@ fn checked_invariants_are_documented() {
 fn with_transcripts(page: &str) -> String {
     let mut parts = page.split("```console\n");
     let mut made = parts.next().unwrap_or_default().to_owned();
+    // A page may use the files of its earlier transcripts.
+    let folder = tempfile::tempdir().expect("a temporary directory");
     for part in parts {
         let (transcript, after) = part.split_once("```").expect("the end of a transcript");
         let played = match transcript.split_once("\nkvsim> ") {
             Some((start, _)) => session(start, transcript),
             None => {
-                let folder = tempfile::tempdir().expect("a temporary directory");
-                let lines = transcript.lines().filter_map(|line| line.strip_prefix("$ "));
-                lines.map(|line| in_a_shell(line, folder.path())).collect()
+                let commands = shell_commands(transcript).into_iter();
+                commands.map(|command| in_a_shell(&command, folder.path())).collect()
             }
         };
         made.push_str(&format!("```console\n{played}```{after}"));
     }
     made
+}
+
+/// The commands of a transcript. One goes on in the next line after `\` or inside single quotes.
+fn shell_commands(transcript: &str) -> Vec<String> {
+    let mut commands: Vec<String> = Vec::new();
+    for line in transcript.lines() {
+        match commands.last_mut() {
+            Some(open) if open.ends_with('\\') || open.matches('\'').count() % 2 == 1 => {
+                *open += &format!("\n{line}");
+            }
+            _ => commands.extend(line.strip_prefix("$ ").map(str::to_owned)),
+        }
+    }
+    commands
 }
 
 /// A line of a shell in `folder`, and what it prints.
