@@ -25,7 +25,8 @@ fn optional_and_repeated_arguments_are_unambiguous() {
 
 /// Runs every `build` function with all arguments and flags of its spec. This catches one that
 /// reads an undeclared argument.
-const TRACE_FLAGS: [&str; 5] = ["--trace", "--key", "--as", "--delimiter", "--no-header"];
+const TRACE_FLAGS: [&str; 8] =
+    ["--trace", "--key", "--time", "--op", "--size", "--as", "--delimiter", "--no-header"];
 
 #[test]
 fn every_command_parses_with_all_arguments() {
@@ -77,9 +78,9 @@ fn every_command_parses_with_all_arguments() {
             }
 
             // `check` takes either --all or --history, a write takes one condition, `clients` one
-            // kind of load, and `kill` either a node or --random.
+            // kind of load, and `kill` either a node or --random, and one way to end.
             let conflicts = |name: &str| {
-                ["--history", "--rate", "--workload", "--random"].contains(&name)
+                ["--history", "--rate", "--workload", "--random", "--graceful"].contains(&name)
                     || name.starts_with("--if-")
                     || (spec.name == "clients" && TRACE_FLAGS.contains(&name))
             };
