@@ -81,7 +81,7 @@ impl Talk {
         let errors = thread::spawn(move || {
             let mut errors = String::new();
             for line in lines {
-                if cli::parsed(&line)["code"].is_string() {
+                if cli::parsed(&line)["message"].is_string() {
                     errors += &format!("{line}\n");
                 } else {
                     // The test may have ended.
