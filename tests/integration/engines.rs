@@ -274,6 +274,21 @@ fn etcd_ignores_the_environment() {
     assert!(!folder.path().join("wal").exists());
 }
 
+/// Each connection waits for the paused node, and the other requests time out behind them.
+#[test]
+#[ignore = "slow"]
+fn requests_without_a_connection_are_a_caveat() {
+    let flags = ["--engine", "kvsim", "--nodes", "1", "--timeout", "1s"];
+    let commands = "pause all; clients --rate 1000 --mix 100/0 --for 1s";
+    let run = Run::with(&flags, commands);
+    let report = run.last("clients");
+    assert!(report["unsent"].as_u64() > Some(0), "{report}");
+    assert_eq!(report["caveats"]["unsent_requests"]["unsent"], report["unsent"]);
+
+    let output = cli::run(commands, &flags);
+    assert!(text(&output.stdout).contains("requests failed unsent"), "{output:?}");
+}
+
 #[test]
 fn impossible_commands_are_refused() {
     let run = Run::new("kvsim", "drop 10%; skew node1 1s; kill node1 --power-loss; back; put a 1");

@@ -300,6 +300,12 @@ fn varied_period_of_repair_is_a_caveat() {
     assert!(has_it("--vary repair 10s 20s", "get a"));
     assert!(has_it("--vary period 10s 20s", "config repair {period}"));
     assert!(!has_it("--repair 10s --vary phi 8 9", "get a"));
+
+    let flags = "sweep --vary repair 10s 20s --seeds 1 --measure stale_reads";
+    assert_has(&lab.picture(flags, "get a"), "multiples of the period");
+    assert_has(&lab.saved(flags, "get a", "html"), "multiples of the period");
+    assert_has(&lab.run(&format!("{flags} --format csv"), "get a"), "repair_timing");
+    assert!(lab.object(flags, "get a")["runs"][0]["caveats"]["repair_timing"].is_object());
 }
 
 #[test]
