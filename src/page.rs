@@ -228,6 +228,8 @@ pub struct Controls {
     /// What the clients saw in each of the last seconds, the oldest first.
     #[cfg_attr(test, ts(type = "Array<TrafficSecond>"))]
     pub traffic: Vec<TrafficSecond>,
+    /// A sentence for each reason why those numbers may mislead.
+    pub traffic_caveats: Vec<String>,
     /// The last error that the clients saw.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_error: Option<String>,

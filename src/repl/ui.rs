@@ -28,6 +28,7 @@ use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
     SimulationOptions,
 };
+use crate::command::caveats::Caveats;
 use crate::command::{CommandError, escape, files, settings};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, FileLesson, ListedLesson, LiveState, PageData};
@@ -265,6 +266,7 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     let config = cluster.config();
     controls.settings = Some(RingSettings::new(cluster, config.vnodes, config.replicas));
     controls.traffic = cluster.inspect().traffic();
+    controls.traffic_caveats = Caveats::of_traffic(cluster, &controls.traffic).sentences();
     if let Some(Load::Rate(rate)) = cluster.inspect().workload().load() {
         controls.client_rate = Some(rate);
     }

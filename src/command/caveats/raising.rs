@@ -1,11 +1,10 @@
-//! Finds the caveats of the clients' report, of a whole run, and of a plan.
+//! Finds the caveats of the clients' report, of a whole run, of the live charts, and of a plan.
 
 use std::collections::BTreeMap;
 
 use kvsim_sim::Cluster;
-use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, ClientsSample, Load, LoadInterval, Preset, RingPlan,
-};
+use kvsim_sim::api::recording::TrafficSecond;
+use kvsim_sim::api::{ClientsOptions, ClientsReport, ClientsSample, Load, Preset, RingPlan};
 
 use super::{Caveat, Caveats, KeySource};
 
@@ -14,11 +13,7 @@ impl Caveats {
     pub fn of_report(report: &ClientsReport) -> Caveats {
         let mut caveats = Caveats::of_clients(report);
         caveats.0.extend(report.shortage.map(Caveat::FewNodes));
-
-        let is_sparse = |interval: &&LoadInterval| (1..FOR_P99).contains(&interval.successes);
-        if let intervals @ 1.. = report.intervals.iter().filter(is_sparse).count() {
-            caveats.add(Caveat::SparseIntervals { intervals });
-        }
+        caveats.0.extend(sparse_intervals(report.intervals.iter().map(|it| it.successes)));
         if let Some(from_us) = report.faults_omitted_from {
             caveats.add(Caveat::OmittedFaults { from_us });
         }
@@ -50,6 +45,21 @@ impl Caveats {
             caveats.add(Caveat::UncountedLosses {});
         }
         caveats
+    }
+
+    /// Returns those of the page's live charts, which show the clients' last `seconds`.
+    pub fn of_traffic(cluster: &Cluster, seconds: &[TrafficSecond]) -> Caveats {
+        if seconds.iter().all(|second| second.ok + second.errors == 0) {
+            return Caveats::default();
+        }
+        let mut caveats = Caveats::of_run(cluster);
+        // These are about the totals of the run, and the charts count each second for itself.
+        caveats.0.retain(|caveat| {
+            use Caveat::{FewRequests, UnmeasuredClients, WaitingRequests};
+            !matches!(caveat, FewRequests(_) | UnmeasuredClients {} | WaitingRequests { .. })
+        });
+        caveats.0.extend(sparse_intervals(seconds.iter().map(|second| second.ok)));
+        caveats.touching_named(&["goodput", "error_share", "p99"])
     }
 
     /// Returns those of a plan, which has at least one step.
@@ -117,6 +127,12 @@ pub(super) fn percentiles(sample: &ClientsSample) -> [(&'static str, u64, u64); 
         ("write_p99", FOR_P99, sample.writes.count),
         ("coordinator_p99", FOR_P99, sample.at_coordinator.count),
     ]
+}
+
+/// `successes` has a number for each interval.
+fn sparse_intervals(successes: impl Iterator<Item = u64>) -> Option<Caveat> {
+    let intervals = successes.filter(|count| (1..FOR_P99).contains(count)).count();
+    if intervals > 0 { Some(Caveat::SparseIntervals { intervals }) } else { None }
 }
 
 fn missing_keys(report: &ClientsReport, sample: &ClientsSample) -> Option<Caveat> {

@@ -44,6 +44,6 @@ export type RingSettings = { vnodes: number, replicas: number, read: number, wri
 
 export type TaskStatus = { text: string, status: string, is_done: boolean, choice?: number };
 
-export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, file_lesson?: FileLesson, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, client_error?: string };
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, file_lesson?: FileLesson, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, traffic_caveats: Array<string>, client_error?: string };
 
 export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

@@ -59,6 +59,14 @@ pageTest("dead nodes show at once, and as errors in the strip", async (page, t) 
   await shows(page, ".traffic .errors", /[1-9]\d*\/s/);
 });
 
+pageTest("the strip has the caveats of its numbers, and only while they hold", async (page, t) => {
+  await openSandbox(page, t, "--nodes", "2");
+  await shows(page, ".traffic .caveats", /too few nodes.*too few for a p99/);
+  await type(page, "addnode node3; clients --rate 200 --keys 5; advance 32s");
+  await shows(page, ".traffic .goodput", /\d{3}\/s/);
+  assert.equal(await page.locator(".traffic .caveats").count(), 0);
+});
+
 pageTest("the slider types clients commands, and a scenario stops the clients", async (page, t) => {
   await openSandbox(page, t);
   await slider(page).press("Home");

@@ -14,7 +14,7 @@ const RATES = [0, 2, 5, 10, 20, 50, 100, 200, 500];
 const SECONDS = 30;
 
 export function Traffic() {
-  const { traffic = [], data_dir } = controls.value;
+  const { traffic = [], traffic_caveats = [], data_dir } = controls.value;
   // Clients write, so only a typed command starts clients on a data directory.
   if (data_dir && !traffic.some(({ ok, errors }) => ok + errors > 0)) return null;
   // kvsim keeps these numbers only for the present.
@@ -24,10 +24,13 @@ export function Traffic() {
   );
   return (
     <div class="traffic" role="group" aria-label={`Traffic of the last ${SECONDS} seconds`}>
-      {!data_dir && <RateSlider />}
-      {chart("goodput", ({ ok }) => ok, perSecond)}
-      {chart("errors", ({ errors }) => errors, perSecond)}
-      {chart("p99", ({ p99_us }) => p99_us, milliseconds)}
+      <div class="charts">
+        {!data_dir && <RateSlider />}
+        {chart("goodput", ({ ok }) => ok, perSecond)}
+        {chart("errors", ({ errors }) => errors, perSecond)}
+        {chart("p99", ({ p99_us }) => p99_us, milliseconds)}
+      </div>
+      {!isRewound.value && traffic_caveats.length > 0 && <p class="caveats">{traffic_caveats.join(" ")}</p>}
     </div>
   );
 }
