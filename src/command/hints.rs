@@ -14,7 +14,7 @@ use std::slice;
 
 use kvsim_core::node::{NodeOutage, RestoreWait};
 use kvsim_core::types::prose::{first_names, is_or_are, list};
-use kvsim_core::types::{KeyChange, LimitError};
+use kvsim_core::types::{KeyChange, LimitError, MAX_VALUE_CAP};
 use kvsim_sim::api::{Diagnostic, Error, LostMajority, Obstacles, StorageError};
 
 use super::CommandBackend;
@@ -452,6 +452,11 @@ impl<'a> Hints<'a> {
     fn limit(&self, error: &LimitError) -> &'static str {
         match error {
             LimitError::Key { .. } => "choose another key",
+            LimitError::Value { max: MAX_VALUE_CAP.., .. } => "split the value",
+            LimitError::Value { .. } if matches!(self.target, Target::Prompt) => {
+                "raise `--max-value` (up to 16MiB; with `--engine kvsim`, by `--set \
+                 max-value=SIZE`), or split the value"
+            }
             LimitError::Value { .. } if matches!(self.target, Target::Client | Target::Node) => {
                 "raise `--max-value` (up to 16MiB) on the nodes, or split the value"
             }
