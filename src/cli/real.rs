@@ -176,11 +176,7 @@ fn open_session(
         Some(nodes) if is_operator => {
             (vec![nodes.opening()?], nodes.take_notes(), NODE_SUGGESTIONS.to_owned())
         }
-        _ => (
-            real::opening(&mut cluster),
-            cluster.take_redirect_notice().into_iter().collect(),
-            suggestions(&cluster),
-        ),
+        _ => (real::opening(&mut cluster), cluster.take_notices(), suggestions(&cluster)),
     };
     notes.extend(cluster.user_warning().map(str::to_owned));
     notes.extend(ignored_settings(&options.simulation.given, &cluster));

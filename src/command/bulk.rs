@@ -22,10 +22,12 @@ mod window;
 
 use std::path::Path;
 
-use kvsim_core::types::Level;
 use kvsim_core::types::prose::list;
+use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
-use kvsim_sim::api::{Backend, NodeState, ReadReport, RequestOptions, Scanned, is_client_key};
+use kvsim_sim::api::{
+    Backend, ErrorCode, NodeState, ReadReport, RequestOptions, Scanned, is_client_key,
+};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(super) use self::fill::fill;
@@ -44,6 +46,8 @@ use super::{CommandBackend, decoding, escape, formula, paths};
 
 /// Keys between progress reports. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
+/// The number of keys that a note names.
+const MAX_NAMED_KEYS: usize = 10;
 
 /// Formats one key for a dump, and counts its `guarded` cells. An error names the part that the
 /// format cannot represent.
@@ -81,8 +85,8 @@ pub(super) fn dump(
 
     // List the keys. The scan skips the nodes that are down.
     let scanned = backend.scan()?;
-    let notes = scan_notes(&scanned);
-    let Scanned { found, skipped, is_rebalancing, omitted } = scanned;
+    let mut notes = scan_notes(&scanned);
+    let Scanned { found, skipped, is_rebalancing, mut omitted } = scanned;
     if is_rebalancing {
         let remedy = "try again when the cluster has finished rebalancing";
         return Err(file_error("keys were moving between nodes", remedy));
@@ -94,7 +98,11 @@ pub(super) fn dump(
     }
 
     let (keys, client_keys) = without_client_keys(found);
-    let size = write_lines(backend, keys, output, format, options, progress)?;
+    let (size, too_large) = write_lines(backend, keys, output, format, options, progress)?;
+    if !too_large.is_empty() {
+        omitted.insert("large value".to_owned(), too_large.len() as u64);
+        notes.push(too_large_note(&too_large));
+    }
 
     // A file must not outlive the writes that it shows. Printing syncs them by itself.
     if !paths::is_stream(&path) {
@@ -104,7 +112,8 @@ pub(super) fn dump(
     Ok(Response::Dumped { size, client_keys, omitted, lines, notes, is_torn: false })
 }
 
-/// Writes the header of the format, and then the line of each key that has a value.
+/// Writes the header of the format, and then the line of each key that has a value. Also returns
+/// the keys of another store whose values are too large to read.
 fn write_lines(
     backend: &mut dyn CommandBackend,
     keys: Vec<Vec<u8>>,
@@ -112,7 +121,7 @@ fn write_lines(
     format: Option<FileFormat>,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
-) -> Result<DumpSize, CommandError> {
+) -> Result<(DumpSize, Vec<Key>), CommandError> {
     let header: &[u8] = match format {
         Some(FileFormat::Csv) => b"key,value\n",
         Some(FileFormat::Tsv) => b"key\tvalue\n",
@@ -121,7 +130,13 @@ fn write_lines(
     output.write(header)?;
 
     let mut size = DumpSize { bytes: header.len() as u64, ..DumpSize::default() };
-    KeyReader::new(options).read(backend, &keys, |read| {
+    let mut too_large = Vec::new();
+    KeyReader::new(options).read(backend, &keys, |key, read| {
+        if read.as_ref().is_err_and(|error| error.code() == ErrorCode::TooLarge) {
+            too_large.push(key.clone());
+            return Ok(());
+        }
+        let read = read?;
         let done = size.keys + size.missing + 1;
         if done.is_multiple_of(KEYS_PER_REPORT) {
             progress(Milestone::Dumped(done, keys.len() as u64));
@@ -145,7 +160,16 @@ fn write_lines(
         size.bytes += line.len() as u64;
         Ok(())
     })?;
-    Ok(size)
+    Ok((size, too_large))
+}
+
+fn too_large_note(keys: &[Key]) -> String {
+    let name = |key: &Key| format!("'{}'", escape::abbreviated(key.bytes()));
+    let mut names: Vec<String> = keys.iter().take(MAX_NAMED_KEYS).map(name).collect();
+    if let Some(others @ 1..) = keys.len().checked_sub(MAX_NAMED_KEYS) {
+        names.push(counted(others as u64, "other key"));
+    }
+    format!("left out {}, whose value is too large for kvsim to read", list(&names))
 }
 
 /// Returns true if some range of the ring has a replica among the `skipped` nodes, which are down,

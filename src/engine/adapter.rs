@@ -1,34 +1,25 @@
 //! The traits of an adapter: [`Client`] talks to a cluster, and [`Engine`] knows how to run one.
-//!
-//! A request succeeds, fails or is indeterminate, and the errors here preserve that distinction. A
-//! timed-out write may still take effect, so recording it as failed could make a correct store look
-//! faulty.
-//!
-//! An advertised address such as `localhost` may reach a different server from this machine. An
-//! adapter therefore sends keys only to an [`Endpoint`] that is [*named*](Endpoint::is_named), or
-//! whose server is verified as a cluster member.
-//!
-//! A *guest*, a session on somebody else's etcd, Valkey or Redis, sees these errors too. So the
-//! hints must not suggest `heal` or `restart`, which a guest cannot use.
+
+mod access;
+mod errors;
 
 use std::cell::Cell;
-use std::fmt::Display;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use super::live::connecting::never_connected;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{CacheMode, Duration, Key, Level, Levels, Value, Version};
 use kvsim_sim::api::{
-    Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned,
-    WriteReport,
+    Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
 };
 
+pub(crate) use self::access::{Access, Endpoint};
+pub(crate) use self::errors::*;
 use crate::engine::live::LiveClient;
 
 /// One kind of store. A cluster on this machine calls the administrative methods in this order:
@@ -142,9 +133,8 @@ pub trait Client: Send {
         conflicts_by_gets(self, node, rows)
     }
 
-    /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters,
-    /// digits and colons.
-    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
+    /// Returns the keys that `scan` asks for, in byte order.
+    fn scan(&mut self, scan: &Scan) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
 
     /// Begins or ends a `dump`: a scan, and the gets that follow it.
     fn set_dumping(&mut self, _is_on: bool) {}
@@ -157,8 +147,12 @@ pub trait Client: Send {
 
     /// Checks that the user may list the keys under `prefix`.
     fn check_can_scan(&mut self, prefix: &str) -> Result<(), Error> {
-        self.scan(prefix).map(drop)
+        self.scan(&Scan::new(prefix)).map(drop)
     }
+
+    /// Asks the cluster for its members, and updates the [shared list](Access::endpoints). The list
+    /// stays as it is if no node can tell.
+    fn renew_members(&mut self) {}
 
     /// Asks one node about itself and its cluster.
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error>;
@@ -202,6 +196,28 @@ pub fn conflicts_by_gets(
 /// The results of [`Client::call_batch`].
 pub type BatchResults = Vec<Option<Result<OpReport, Error>>>;
 
+/// A request for a list of keys.
+pub struct Scan<'a> {
+    /// The beginning of the keys. It has only letters, digits and colons.
+    pub prefix: &'a str,
+    /// At level one, an etcd member lists its own copy.
+    pub level: Level,
+    /// The node that lists the keys which it holds.
+    pub via: Option<Endpoint>,
+}
+
+impl Scan<'_> {
+    /// Returns a scan that sees every acknowledged write, if the store can.
+    pub fn new(prefix: &str) -> Scan<'_> {
+        Scan { prefix, level: Level::Quorum, via: None }
+    }
+}
+
+/// Decides whether a node may get the requests of a workload.
+pub trait Guard {
+    fn clear(&self, node: &Endpoint) -> Result<(), Error>;
+}
+
 /// A request for one key.
 pub(crate) struct Request<'a> {
     pub key: &'a Key,
@@ -216,6 +232,8 @@ pub(crate) struct Request<'a> {
     pub reads_ttl: bool,
     /// The effect of a get on the store's caches. etcd ignores it.
     pub cache: CacheMode,
+    /// A client that finds the node of a key by itself must ask this first.
+    pub guard: Option<Arc<dyn Guard>>,
     /// The last node that the client tried, for the history.
     pub sent_to: Cell<Option<String>>,
 }
@@ -232,8 +250,14 @@ impl<'a> Request<'a> {
             only_if_absent: false,
             reads_ttl: false,
             cache: CacheMode::Fill,
+            guard: None,
             sent_to: Cell::default(),
         }
+    }
+
+    /// Fails unless the request's guard lets it go to `node`.
+    pub(crate) fn clear(&self, node: &Endpoint) -> Result<(), Error> {
+        self.guard.as_ref().map_or(Ok(()), |guard| guard.clear(node))
     }
 
     /// Records that the request is being sent to `node`. Called for every attempt.
@@ -317,74 +341,6 @@ pub struct NodeView {
 
 /// Returns the replicas of a key, with its primary first.
 pub type Placement = Box<dyn Fn(&Key) -> Vec<String> + Send>;
-
-/// A node as clients know it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Endpoint {
-    pub name: String,
-    /// `HOST:PORT`
-    pub address: String,
-    /// The server's id, if the cluster reported one.
-    pub id: Option<String>,
-    /// True if the address is trusted, because it is in the URL or kvsim started the node.
-    pub is_named: bool,
-}
-
-impl Endpoint {
-    /// Creates an endpoint with a trusted address.
-    pub(crate) fn named(name: &str, address: &str) -> Endpoint {
-        Endpoint { name: name.to_owned(), address: address.to_owned(), id: None, is_named: true }
-    }
-}
-
-/// The settings that all clients of a cluster share.
-pub struct Access {
-    /// The nodes. They change when one joins or leaves.
-    pub endpoints: Mutex<Vec<Endpoint>>,
-    pub timeout: Duration,
-    pub user: Option<String>,
-    pub password: Option<String>,
-    pub uses_tls: bool,
-    /// The database number, on Valkey and Redis.
-    pub database: u32,
-    /// The highest replica count that any client has seen, or 0. Consistency levels use this count,
-    /// so that a quorum does not shrink when a replica dies. On etcd it is the number of voters.
-    pub replicas: AtomicUsize,
-    /// A notice about where requests are redirected, while the URL points to a replica.
-    pub redirect_notice: Mutex<Option<String>>,
-}
-
-impl Access {
-    /// Creates settings with no nodes and no password.
-    pub fn new(timeout: Duration) -> Access {
-        Access {
-            endpoints: Mutex::default(),
-            timeout,
-            user: None,
-            password: None,
-            uses_tls: false,
-            database: 0,
-            replicas: AtomicUsize::new(0),
-            redirect_notice: Mutex::default(),
-        }
-    }
-
-    pub fn endpoints(&self) -> Vec<Endpoint> {
-        locked(&self.endpoints).clone()
-    }
-
-    /// Returns the nodes, rotated to start at index `first`.
-    pub fn endpoints_from(&self, first: usize) -> Vec<Endpoint> {
-        let mut endpoints = self.endpoints();
-        let first = first.checked_rem(endpoints.len()).unwrap_or(0);
-        endpoints.rotate_left(first);
-        endpoints
-    }
-
-    pub fn timeout(&self) -> std::time::Duration {
-        self.timeout.into()
-    }
-}
 
 /// A connection, with or without TLS.
 pub trait Socket: Read + Write + Send {
@@ -479,108 +435,6 @@ pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Creates a definite error: the request had no effect.
-pub fn error(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Error {
-    Error::External(Diagnostic::new(code, message).hint(hint))
-}
-
-/// Returns E145: the request was not sent.
-pub fn unreachable(node: &Endpoint, why: impl Display) -> Error {
-    let message = format!("cannot connect to {}: {why}", node.name);
-    error(ErrorCode::NoAnswer, message, "check that the node is running, or run `wait failover`")
-}
-
-/// Returns E136: the server at an advertised address could not be verified, so no key was sent to
-/// it.
-pub fn unproven(node: &Endpoint) -> Error {
-    let message = format!(
-        "the server at {} cannot prove that it is the cluster's node {}",
-        node.address, node.name
-    );
-    error(
-        ErrorCode::NodeState,
-        message,
-        "pass `--connect` an address that reaches that node from this machine",
-    )
-}
-
-/// Returns E203: the node rejected the request.
-pub fn refused(node: &Endpoint, why: impl Display) -> Error {
-    let message = format!("{} refused the request: {why}", node.name);
-    error(
-        ErrorCode::Unavailable,
-        message,
-        "if nodes are down or unreachable, bring them back or run `wait failover`",
-    )
-}
-
-/// Returns E124: the node rejects writes because it is out of space.
-pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error {
-    let effect = if is_indeterminate { MAY_TAKE_EFFECT } else { "" };
-    let diagnostic =
-        Diagnostic::new(ErrorCode::NoRoom, format!("{} is full ({why}){effect}", node.name));
-    Error::External(Diagnostic {
-        is_indeterminate,
-        ..diagnostic.hint("free some space in the store, or raise its limit")
-    })
-}
-
-/// Returns E122: the node does not accept this user.
-pub fn denied(node: &Endpoint, why: impl Display) -> Error {
-    let hint = "set `KVSIM_PASSWORD` (and `KVSIM_USER`, if needed) to log in with the required \
-         permissions";
-    error(ErrorCode::AccessDenied, format!("{} denied access: {why}", node.name), hint)
-}
-
-/// Returns E202: the request was sent, and its outcome is unknown.
-pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error {
-    let name = &node.name;
-    let message = if is_write {
-        format!("{name} did not confirm the write ({why}){MAY_TAKE_EFFECT}")
-    } else {
-        format!("{name} did not confirm the request ({why})")
-    };
-    let hint = if is_write {
-        "bring the nodes back or run `wait failover`, then write it again if it is a `put` or a \
-         `del`; other writes, such as `incr`, could take effect twice"
-    } else {
-        "bring the nodes back or run `wait failover`, then try again"
-    };
-    let diagnostic = Diagnostic::new(ErrorCode::Timeout, message).hint(hint);
-    Error::External(Diagnostic { is_indeterminate: is_write, ..diagnostic })
-}
-
-/// Returns E147: the store cannot do this.
-pub fn unsupported(message: impl Into<String>, hint: &str) -> Error {
-    error(ErrorCode::Unsupported, message, hint)
-}
-
-/// Describes the failure of a connection in plain words.
-pub fn describe(failure: &io::Error) -> String {
-    match failure.kind() {
-        // On Unix, the timeout of a socket is reported as `WouldBlock`.
-        ErrorKind::TimedOut | ErrorKind::WouldBlock => TIMED_OUT.to_owned(),
-        ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
-            "the connection was closed".to_owned()
-        }
-        _ => failure.to_string(),
-    }
-}
-
-/// Returns the error for an HTTP request without a response.
-pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Error {
-    use ureq::Error::{Io, Timeout};
-    if let Some(why) = never_connected(failure) {
-        return unreachable(node, why);
-    }
-    match failure {
-        Timeout(_) => unconfirmed(node, TIMED_OUT, is_write),
-        Io(io) => unconfirmed(node, describe(io), is_write),
-        _ => unconfirmed(node, failure, is_write),
-    }
-}
-
 /// The node that a client uses, in a store where any node can serve any request.
 ///
 /// A client stays with one node until a request fails there, and chooses only among the named
@@ -625,7 +479,7 @@ impl PreferredNode {
         let has_unnamed = access.endpoints().iter().any(|node| !node.is_named);
         if last_error.code() == ErrorCode::NoAnswer && has_unnamed {
             let hint = "start it, or list more members with `--connect etcd://HOST:PORT,...`";
-            return Err(Error::External(last_error.diagnostic().hint(hint)));
+            return Err(with_hint(&last_error, hint));
         }
         Err(last_error)
     }
@@ -655,8 +509,6 @@ pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// 20 s.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
-const TIMED_OUT: &str = "timed out";
-const MAY_TAKE_EFFECT: &str = "; the write may still take effect, even after a later read";
 
 #[cfg(test)]
 mod tests {

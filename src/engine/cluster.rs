@@ -17,6 +17,7 @@ mod backend;
 mod batch;
 mod conflicts;
 mod connect;
+mod members;
 mod own_nodes;
 mod shards;
 
@@ -24,7 +25,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 use kvsim_core::ring::{Member, Ring};
 use kvsim_core::types::clock::time::MonotonicClock;
@@ -33,12 +33,12 @@ use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
     AdminResult, Backend, ClientsOptions, ClientsReport, ClusterConfig, Diagnostic, Error,
     ErrorCode, FailoverReport, Fault, KeyAction, KeyRequest, Load, NodeState, OpReport,
-    OpenTransactions, Role, ServerChangeReport, ServerReport, Servers,
+    OpenTransactions, RequestOptions, Role, ServerChangeReport, Servers,
 };
 use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error,
+    Access, Client, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Scan, Site, error,
     locked, unsupported,
 };
 use super::file_limit::raise_file_limit;
@@ -96,8 +96,10 @@ pub struct EngineCluster {
     is_prefix_used: bool,
     /// The URL of the cluster, if kvsim is a guest there.
     url: Option<EngineUrl>,
-    /// The [notice](Access::redirect_notice) last shown to the user.
-    last_redirect_notice: Option<String>,
+    /// The number of [notices](Access::notices) that the user has seen.
+    shown_notices: usize,
+    /// The options of the running `dump`, which hold for its scan too.
+    dump_options: Option<RequestOptions>,
     /// Removes the keys with the prefix, if this process is killed.
     key_cleaner: Option<KeyCleaner>,
     /// The space quota on an external cluster.
@@ -165,7 +167,8 @@ impl EngineCluster {
             prefix: String::new(),
             is_prefix_used: false,
             url: None,
-            last_redirect_notice: None,
+            shown_notices: 0,
+            dump_options: None,
             key_cleaner: None,
             room: None,
             permit: None,
@@ -299,78 +302,6 @@ impl EngineCluster {
             Some(client) => Box::new(client.fork()),
             None => self.engine.client(Arc::clone(&self.access), number),
         }
-    }
-
-    /// Queries the nodes in parallel. Returns a report on each node, and its view if it answered.
-    fn views(&mut self) -> Vec<(ServerReport, Option<NodeView>)> {
-        let endpoints = self.access.endpoints();
-        let states: Vec<NodeState> = match &mut self.local {
-            Some(local) => endpoints.iter().map(|node| local.state(&node.name)).collect(),
-            None => vec![NodeState::Up; endpoints.len()],
-        };
-        let clients: Vec<_> = endpoints.iter().map(|_| self.new_client(0)).collect();
-
-        thread::scope(|scope| {
-            // Start all threads before joining any, so that silent nodes share one timeout.
-            let mut threads = Vec::new();
-            for ((node, state), client) in endpoints.iter().zip(states).zip(clients) {
-                threads.push(scope.spawn(move || EngineCluster::ask_node(node, state, client)));
-            }
-            threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
-        })
-    }
-
-    /// Asks `node` for its view, unless its known `state` rules out a response.
-    fn ask_node(
-        node: &Endpoint,
-        mut state: NodeState,
-        mut client: Box<dyn Client>,
-    ) -> (ServerReport, Option<NodeView>) {
-        let mut view = None;
-        if matches!(state, NodeState::Up | NodeState::CutOff) {
-            match client.view(node) {
-                Ok(response) => view = Some(response),
-                // The cluster has advertised this address, but the server there has not proven to
-                // be that node.
-                Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
-                    state = NodeState::Unproven;
-                }
-                Err(_) => state = NodeState::NoAnswer,
-            }
-        }
-        let report = ServerReport {
-            name: node.name.clone(),
-            address: node.address.clone(),
-            state,
-            role: view.as_ref().and_then(|view| view.role),
-            keys: view.as_ref().and_then(|view| view.keys),
-            bytes: view.as_ref().and_then(|view| view.bytes),
-        };
-        (report, view)
-    }
-
-    /// Returns one node's view, preferring a node that is not cut off, and then one that is ready.
-    fn best_view(&mut self) -> Result<NodeView, Error> {
-        let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state, view?)));
-        match views.min_by_key(|(state, view)| (*state != NodeState::Up, !view.is_ready)) {
-            Some((_, view)) => Ok(view),
-            None => Err(error(ErrorCode::NoAnswer, "no node responds", "bring the nodes back")),
-        }
-    }
-
-    /// Asks all nodes for their state.
-    fn nodes(&mut self) -> Vec<ServerReport> {
-        let mut reports = Vec::new();
-        for (mut report, view) in self.views() {
-            // A running node may still refuse requests.
-            if report.state == NodeState::Up
-                && let Some(outage) = view.and_then(|view| view.outage)
-            {
-                report.state = outage;
-            }
-            reports.push(report);
-        }
-        reports
     }
 
     fn wait_until_settled(&mut self) -> Result<(), Error> {
@@ -642,7 +573,7 @@ impl EngineCluster {
             took,
             ..Default::default()
         };
-        for key in self.client.scan("")?.found {
+        for key in self.client.scan(&Scan::new(""))?.found {
             let Ok(key) = Key::new(key) else { continue };
             let old_replicas: BTreeSet<_> = before(&key).into_iter().collect();
             let new_replicas: BTreeSet<_> = after(&key).into_iter().collect();
@@ -810,7 +741,7 @@ impl EngineCluster {
     /// Deletes the keys that begin with `prefix`, outside the history. Returns their number.
     fn delete_all(&mut self, prefix: &str) -> Result<u64, Error> {
         let level = self.engine.default_levels().write;
-        let scanned = self.client.scan(prefix)?;
+        let scanned = self.client.scan(&Scan::new(prefix))?;
         let keys = scanned.found;
         for batch in keys.chunks(self.client.max_batch()) {
             if self.retry.is_interrupted() {
@@ -881,7 +812,7 @@ impl EngineCluster {
 
     /// Fills in the defaults of a request, checks it, and charges it to the quota.
     fn prepare_request<'a>(
-        &self,
+        &mut self,
         KeyRequest { key, action, options }: &'a KeyRequest,
     ) -> Result<Request<'a>, Error> {
         let via = match &options.via {
@@ -890,7 +821,7 @@ impl EngineCluster {
         };
         let default_level =
             if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
-        let request = Request {
+        let mut request = Request {
             via,
             ttl: options.ttl.map(Into::into),
             only_if_absent: action.is_write() && self.must_keep(),
@@ -900,19 +831,9 @@ impl EngineCluster {
 
         self.engine.check(&request)?;
         if let Some(permit) = &self.permit {
-            permit.charge(&request)?;
+            permit.charge(&mut request)?;
         }
         Ok(request)
-    }
-
-    /// Returns the node called `name`, or E133.
-    fn endpoint(&self, name: &str) -> Result<Endpoint, Error> {
-        let endpoints = self.access.endpoints();
-        if let Some(node) = endpoints.iter().find(|node| node.name == name) {
-            return Ok(node.clone());
-        }
-        let known = endpoints.into_iter().map(|node| node.name).collect();
-        Err(Error::UnknownNode { label: name.to_owned(), known })
     }
 }
 

@@ -14,6 +14,8 @@ mod batch;
 mod call;
 mod failure;
 mod gateway;
+mod members;
+mod metrics;
 mod reply;
 mod room;
 mod snapshot;
@@ -25,17 +27,15 @@ use std::sync::atomic::Ordering;
 
 use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Step};
 use self::gateway::Gateway;
-use self::reply::{
-    Body, Header, Ignored, KeyResult, Lease, Member, MemberList, Reply, Status, version_of,
-};
+use self::reply::{Body, Ignored, KeyResult, Lease, Member, MemberList, Reply, version_of};
 pub use self::room::FOOTPRINT;
 use self::snapshot::Snapshot;
 use kvsim_core::types::{Duration, Entry, KeyChange, Level, Levels, Time};
-use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
+use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Scanned};
 
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView,
-    PreferredNode, Request, Retry, Site, error, no_transactions, one_group, unproven, unsupported,
+    PreferredNode, Request, Retry, Scan, Site, error, no_transactions, unsupported,
 };
 
 pub struct Etcd;
@@ -55,7 +55,12 @@ impl Engine for Etcd {
 
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
         let preferred = PreferredNode { index: number };
-        Box::new(EtcdClient { gateway: Gateway::new(access), preferred, snapshot: Snapshot::Off })
+        Box::new(EtcdClient {
+            gateway: Gateway::new(access),
+            preferred,
+            snapshot: Snapshot::Off,
+            lacks_ttls: false,
+        })
     }
 
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
@@ -169,12 +174,22 @@ struct EtcdClient {
     gateway: Gateway,
     preferred: PreferredNode,
     snapshot: Snapshot,
+    /// True once the running `dump` has found that etcd cannot tell TTLs.
+    lacks_ttls: bool,
+}
+
+/// What is left of a lease.
+#[derive(Clone, Copy)]
+enum Ttl {
+    Left(Duration),
+    Expired,
+    Unknown,
 }
 
 impl EtcdClient {
     /// Executes a request. A put with a TTL first gets a lease of its own.
     fn answer(&mut self, request: &Request) -> Result<Answer, Error> {
-        self.prove_via(request)?;
+        self.prove(request.via.as_ref(), request.is_write())?;
         let Some(seconds) = lease_seconds(request) else { return self.run(request, NO_LEASE) };
         let (lease, _) = self.send::<Lease>(request, &Call::GrantLease { seconds })?;
         let lease = lease.body.id();
@@ -210,51 +225,19 @@ impl EtcdClient {
         Ok((reply, Answer { needed, acks: vec![name], replicas, ..Answer::default() }))
     }
 
-    /// Verifies that a `via` node which is not named belongs to this cluster. A named member grants
-    /// a lease, and the node must see it.
-    ///
-    /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters
-    /// share them.
-    fn prove_via(&mut self, request: &Request) -> Result<(), Error> {
-        let Some(node) = &request.via else { return Ok(()) };
-        if node.is_named {
-            return Ok(());
-        }
-
-        let lease = self.post::<Lease>(&Call::GrantLease { seconds: PROOF_SECONDS })?.id();
-        let reply = self.gateway.post::<Lease>(node, &Call::ReadLease(lease));
-        // If this fails, the lease expires anyway.
-        let _ = self.post::<Ignored>(&Call::RevokeLease(lease));
-        match reply {
-            Ok(reply) if reply.body.granted_ttl == PROOF_SECONDS => Ok(()),
-            Err(error) if error.code() == ErrorCode::NoAnswer => Err(error),
-            _ => Err(unproven(node)),
-        }
-    }
-
     /// Sends a request that writes no key to the preferred member.
     fn post<T: Body>(&mut self, call: &Call) -> Result<T, Error> {
-        Ok(self.post_for_reply(call)?.body)
+        Ok(self.post_via(None, call)?.body)
     }
 
-    /// Like [`EtcdClient::post`], with the header of the reply.
-    fn post_for_reply<T: Body>(&mut self, call: &Call) -> Result<Reply<T>, Error> {
+    /// Like [`EtcdClient::post`], to `via` if given, and with the header of the reply.
+    fn post_via<T: Body>(
+        &mut self,
+        via: Option<&Endpoint>,
+        call: &Call,
+    ) -> Result<Reply<T>, Error> {
         let access = Arc::clone(&self.gateway.access);
-        self.preferred.send(&access, None, |node| self.gateway.post(node, call))
-    }
-
-    /// Returns the members that `node` knows, and notes the number of voters. A learner lists none,
-    /// so another member is asked in its place.
-    fn list_members(&mut self, node: &Endpoint, is_learner: bool) -> Result<Vec<Member>, Error> {
-        let access = Arc::clone(&self.gateway.access);
-        let via = if is_learner && self.gateway.has_members() { None } else { Some(node) };
-        let list = self.preferred.send(&access, via, |node| {
-            self.gateway.post_if_allowed::<MemberList>(node, &Call::ListMembers {})
-        })?;
-        let members = list.map(|reply| reply.body.members).unwrap_or_default();
-        let voters = members.iter().filter(|member| !member.is_learner).count();
-        access.replicas.store(voters, Ordering::Relaxed);
-        Ok(members)
+        self.preferred.send(&access, via, |node| self.gateway.post(node, call))
     }
 
     /// Executes a request, attaching any written value to `lease`.
@@ -297,12 +280,23 @@ impl EtcdClient {
         }
     }
 
-    /// Returns the remaining TTL of `lease`, or `None` if it has expired.
-    fn lease_ttl(&mut self, request: &Request, lease: Number) -> Result<Option<Duration>, Error> {
-        let (reply, _) = self.send::<Lease>(request, &Call::ReadLease(Id { id: lease }))?;
-        let Ok(seconds) = u64::try_from(reply.body.ttl) else { return Ok(None) };
+    /// Only the leader knows a lease's TTL. A `dump` at level one goes on without.
+    fn lease_ttl(&mut self, request: &Request, lease: Number) -> Result<Ttl, Error> {
+        if self.lacks_ttls {
+            return Ok(Ttl::Unknown);
+        }
+        let is_optional = self.snapshot != Snapshot::Off && request.level == Level::One;
+        let lease = match self.send::<Lease>(request, &Call::ReadLease(Id { id: lease })) {
+            Ok((reply, _)) => reply.body,
+            Err(error) if is_optional && error.code() == ErrorCode::Timeout => {
+                self.lacks_ttls = true;
+                return Ok(Ttl::Unknown);
+            }
+            Err(error) => return Err(error),
+        };
+        let Ok(seconds) = u64::try_from(lease.ttl) else { return Ok(Ttl::Expired) };
         // etcd drops the fraction of a second.
-        Ok(Some(Duration::from_secs(seconds + 1)))
+        Ok(Ttl::Left(Duration::from_secs(seconds + 1)))
     }
 
     /// Runs a read-modify-write as a compare-and-swap on the key's revision, retrying on conflict.
@@ -344,11 +338,12 @@ impl EtcdClient {
 }
 
 /// Adds the [TTL of its lease](EtcdClient::lease_ttl) to a get's response.
-fn with_ttl(answer: Answer, ttl: Option<Duration>) -> Answer {
+fn with_ttl(answer: Answer, ttl: Ttl) -> Answer {
     match ttl {
-        Some(_) => Answer { ttl, ..answer },
+        Ttl::Left(ttl) => Answer { ttl: Some(ttl), ..answer },
         // The lease expired after the get, deleting the value.
-        None => Answer { value: None, version: None, ..answer },
+        Ttl::Expired => Answer { value: None, version: None, ..answer },
+        Ttl::Unknown => answer,
     }
 }
 
@@ -372,7 +367,10 @@ impl Client for EtcdClient {
         batch::call(self, requests)
     }
 
-    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+    fn scan(&mut self, Scan { prefix, level, via }: &Scan) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        let is_write = false;
+        self.prove(via.as_ref(), is_write)?;
+        let serializable = *level == Level::One;
         let (mut from, end) = match prefix.as_bytes() {
             // The keys that begin with `ab` lie in the range `ab..ac`.
             [start @ .., last] => (prefix.as_bytes().to_vec(), [start, &[last + 1]].concat()),
@@ -386,8 +384,9 @@ impl Client for EtcdClient {
                 self.at_snapshot(|client, revision| {
                     let keys =
                         Range { key: Bytes(&from), range_end: Bytes(&end), ..Range::default() };
-                    let range = Range { keys_only: true, limit: PAGE, revision, ..keys };
-                    client.post_for_reply(&Call::Range(range))
+                    let range =
+                        Range { keys_only: true, limit: PAGE, revision, serializable, ..keys };
+                    client.post_via(via.as_ref(), &Call::Range(range))
                 })?;
             if self.snapshot == Snapshot::Armed {
                 self.snapshot = Snapshot::At(header.revision);
@@ -404,95 +403,32 @@ impl Client for EtcdClient {
 
     fn set_dumping(&mut self, is_on: bool) {
         self.snapshot = if is_on { Snapshot::Armed } else { Snapshot::Off };
+        self.lacks_ttls = false;
     }
 
     fn dump_doubt(&mut self, _level: Level) -> Option<String> {
+        if self.lacks_ttls {
+            return Some("etcd had no leader to tell the TTLs, so its keys lack theirs".into());
+        }
         if self.snapshot != Snapshot::Lost {
             return None;
         }
         Some("etcd compacted its first revision while it ran, so it has keys of later ones".into())
     }
 
+    fn renew_members(&mut self) {
+        if let Ok(Some(listing)) = self.list_members(None) {
+            self.gateway.access.set_members(listing.endpoints);
+        }
+    }
+
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let status = self.gateway.post_if_allowed::<Status>(node, &Call::Status {})?;
-        let (header, status) = match status {
-            Some(reply) => (reply.header, Some(reply.body)),
-            // Any user may send an empty transaction, which distinguishes a missing permission from
-            // a wrong password.
-            None => (self.gateway.post::<Ignored>(node, &Call::IDENTIFY)?.header, None),
-        };
-        let is_learner = status.as_ref().is_some_and(|status| status.is_learner);
-        let listed = self.list_members(node, is_learner)?;
-        // A range from `\0` to `\0` covers all keys.
-        let all = Bytes(&[0]);
-        let range = Range {
-            key: all,
-            range_end: all,
-            count_only: true,
-            serializable: true,
-            ..Range::default()
-        };
-        let count = self.gateway.post_if_allowed::<KeyResult>(node, &Call::Range(range))?;
-
-        let members = endpoints(&listed, node, header, self.gateway.scheme());
-        let leader_id = status.as_ref().map(|status| status.leader);
-        let leader = listed.iter().find(|member| Some(member.id) == leader_id);
-        let leader = leader.and_then(|member| member.name.clone());
-        let role = match leader_id {
-            Some(id) if id == header.member_id => Some(Role::Leader),
-            Some(_) if is_learner => Some(Role::Learner),
-            Some(_) => Some(Role::Follower),
-            None => None,
-        };
-
-        // Every member holds every key.
-        let groups = one_group(leader.as_ref(), &members);
-        let replicas: Vec<String> = match groups.first() {
-            Some(group) => group.clone(),
-            None => members.iter().map(|member| member.name.clone()).collect(),
-        };
-        Ok(NodeView {
-            role,
-            keys: count.map(|reply| reply.body.count),
-            bytes: status.as_ref().map(|status| status.db_size),
-            version: status.and_then(|status| status.version),
-            is_ready: leader.is_some(),
-            outage: None,
-            members,
-            suspected: Vec::new(),
-            leader,
-            groups,
-            placement: Box::new(move |_| replicas.clone()),
-        })
+        self.ask_for_view(node)
     }
-}
-
-/// Returns the `listed` members that have started and serve clients under `scheme`. Always includes
-/// `contact`, whose reply had `header`.
-fn endpoints(listed: &[Member], contact: &Endpoint, header: Header, scheme: &str) -> Vec<Endpoint> {
-    let contact = Endpoint { id: Some(header.qualified_id(header.member_id)), ..contact.clone() };
-    let mut members = Vec::new();
-    for member in listed {
-        let Some(name) = member.name.clone() else { continue };
-        if member.id == header.member_id {
-            members.push(Endpoint { name, ..contact.clone() });
-            continue;
-        }
-        if let Some(address) = member.client_urls.iter().find_map(|url| url.strip_prefix(scheme)) {
-            let id = Some(header.qualified_id(member.id));
-            members.push(Endpoint { name, address: address.to_owned(), id, is_named: false });
-        }
-    }
-    if members.iter().all(|member| member.id != contact.id) {
-        members.push(contact);
-    }
-    members
 }
 
 /// The maximum number of compare-and-swap attempts.
 const MAX_ATTEMPTS: usize = 100;
 const NO_LEASE: Number = Number(0);
-/// The TTL of the lease that verifies a member. It matters only if the lease is not revoked.
-const PROOF_SECONDS: u64 = 60;
 /// The number of keys in one page of a scan.
 const PAGE: u64 = 1_000;

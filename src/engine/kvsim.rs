@@ -12,8 +12,8 @@ use kvsim_sim::api::{
 use serde::de::DeserializeOwned;
 
 use super::adapter::{
-    Access, BatchResults, Client, Endpoint, Engine, Launch, NodeView, Request, Retry, Site,
-    conflicts_by_gets, one_group, refused,
+    Access, BatchResults, Client, Endpoint, Engine, Launch, NodeView, Request, Retry, Scan, Site,
+    conflicts_by_gets, one_group, unavailable,
 };
 use crate::engine::live::messages::{Decision, MembersPage, StatusPage};
 use crate::engine::live::{
@@ -147,9 +147,9 @@ impl Client for LiveClient {
         LiveClient::dump_doubt(self, level)
     }
 
-    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+    fn scan(&mut self, scan: &Scan) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut scanned = LiveClient::scan(self)?;
-        scanned.found.retain(|key| key.starts_with(prefix.as_bytes()));
+        scanned.found.retain(|key| key.starts_with(scan.prefix.as_bytes()));
         Ok(scanned)
     }
 
@@ -221,7 +221,7 @@ fn options(request: &Request) -> RequestOptions {
 /// Returns the ring that `node` has.
 pub fn ring(client: &LiveClient, node: &Endpoint) -> Result<RoutingTable, Error> {
     RoutingTable::read(&page(client, node, "/ring")?)
-        .ok_or_else(|| refused(node, "it has not joined a ring yet"))
+        .ok_or_else(|| unavailable(node, "it has not joined a ring yet"))
 }
 
 fn page<T: DeserializeOwned>(client: &LiveClient, node: &Endpoint, path: &str) -> Result<T, Error> {

@@ -29,8 +29,8 @@ use kvsim_sim::api::{Error, ErrorCode};
 
 use self::slots::{SLOTS, SlotMap};
 use super::adapter::{
-    ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused,
-    unsupported,
+    ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked,
+    unavailable, unsupported,
 };
 
 /// The engine for Valkey or Redis. They differ only in their packages, and in whether kvsim can
@@ -186,7 +186,7 @@ impl Engine for Valkey {
         retry.until(|| meet(node, members))?;
         retry.until(|| {
             if !slot_map(node, members)?.is_ok {
-                return Err(refused(&node.endpoint(), "it does not know the cluster yet"));
+                return Err(unavailable(&node.endpoint(), "it does not know the cluster yet"));
             }
             Ok(())
         })?;
@@ -325,6 +325,6 @@ fn move_slots(donor: &Site, receiver: &Site, slots: &[u16], retry: &Retry) -> Re
             return Ok(());
         }
         cluster_command(donor, &words)?;
-        Err(refused(&donor.endpoint(), "it is still moving slots"))
+        Err(unavailable(&donor.endpoint(), "it is still moving slots"))
     })
 }

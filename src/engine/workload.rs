@@ -113,7 +113,9 @@ pub fn call_batch(
             )),
             None => call(client, request),
         };
-        has_failed |= result.is_err() && on_failure == OnFailure::Stop;
+        // A value that is too large to read says nothing about the other keys.
+        let stops = |error: &Error| request.is_write() || error.code() != ErrorCode::TooLarge;
+        has_failed |= result.as_ref().is_err_and(stops) && on_failure == OnFailure::Stop;
         results.push(result);
     }
     results
@@ -358,7 +360,7 @@ impl SharedRun {
             options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
         let result = Key::new(prefix.clone() + &key)
             .map_err(Error::from)
-            .and_then(|key| self.call(client, &Request::new(&key, &action, level)));
+            .and_then(|key| self.call(client, Request::new(&key, &action, level)));
 
         let next = self.with_workload(|workload, now, rng| {
             workload.on_answer(request, result.as_ref(), now, rng)
@@ -372,11 +374,12 @@ impl SharedRun {
     }
 
     /// Sends a request. Under a permit, the first out-of-space error stops all clients.
-    fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
+    fn call(&self, client: &mut dyn Client, mut request: Request) -> Result<OpReport, Error> {
         let Some(permit) = &self.plan.permit else {
-            return self.plan.history.call(client, request);
+            return self.plan.history.call(client, &request);
         };
-        let result = permit.charge(request).and_then(|()| self.plan.history.call(client, request));
+        let charged = permit.charge(&mut request);
+        let result = charged.and_then(|()| self.plan.history.call(client, &request));
         if let Err(error) = &result
             && error.code() == ErrorCode::NoRoom
         {

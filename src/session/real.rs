@@ -16,7 +16,7 @@ use kvsim_core::node::agreed_reads::AgreedRead;
 use kvsim_core::types::{Duration, Key, Level, Value};
 use kvsim_sim::api::{
     Backend, ClientsOptions, ClientsReport, Error, ErrorCode, KeyCount, KeyRequest, Load, OpReport,
-    Servers,
+    RequestOptions, Servers,
 };
 
 use super::input::{LostStep, Typed};
@@ -179,7 +179,7 @@ fn run(
         command => run_plain(cluster, command, progress),
     };
     cluster.note_faults(false);
-    if let Some(notice) = cluster.take_redirect_notice() {
+    for notice in cluster.take_notices() {
         progress.report(Report::Note(notice))?;
     }
 
@@ -214,15 +214,16 @@ fn may_have_effect(error: &CommandError) -> bool {
         || error.diagnostic().is_indeterminate
 }
 
-/// Executes a `dump` at `level`. If it may not show the store at one moment, it keeps its file but
-/// fails, as tar does.
+/// Executes a `dump` with its `options`. If it may not show the store at one moment, it keeps its
+/// file but fails, as tar does.
 fn dump(
     cluster: &mut EngineCluster,
-    level: Option<Level>,
+    options: RequestOptions,
     command: Command,
     progress: &mut dyn Progress,
 ) -> CommandResult {
-    cluster.set_dumping(true);
+    let level = options.level;
+    cluster.set_dumping(Some(options));
     let mut result = command::execute(cluster, command, &mut |milestone| progress.show(milestone));
     if let Ok(Response::Dumped { is_torn, notes, .. }) = &mut result
         && let Some(doubt) = cluster.dump_doubt(level)
@@ -230,7 +231,7 @@ fn dump(
         *is_torn = true;
         notes.push(format!("this dump is no backup, because {doubt}"));
     }
-    cluster.set_dumping(false);
+    cluster.set_dumping(None);
     result
 }
 
@@ -277,7 +278,7 @@ fn run_plain(
 
     let response = match &command {
         Command::Bulk(BulkCommand::Dump { options, .. }) => {
-            dump(cluster, options.level, command, progress)
+            dump(cluster, options.clone(), command, progress)
         }
         _ => command::execute_with(cluster, command, &mut file, &mut |it| progress.show(it)),
     };

@@ -8,6 +8,7 @@
 mod accounts;
 mod addresses;
 mod bank;
+mod causes;
 mod cleanup;
 mod connect;
 mod dump;
@@ -15,16 +16,18 @@ mod failover;
 mod fill;
 mod hints;
 mod load;
+mod members;
 mod other_users;
 mod requests;
 mod room;
 mod specifications;
 mod timeline;
+mod trouble;
 mod verdicts;
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde_json::{Value, json};
 
@@ -463,6 +466,54 @@ impl Run {
 
     fn codes(&self) -> Vec<&str> {
         self.errors.iter().map(|error| error["code"].as_str().unwrap()).collect()
+    }
+}
+
+/// A session that stays open while the test changes its store.
+struct Prompt {
+    process: Child,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+impl Prompt {
+    /// Returns once the session has connected.
+    fn open(url: &str, flags: &[&str]) -> Prompt {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        command.args(["--connect", url, "--format", "json", "--timeout", PATIENT]).args(flags);
+        let mut process = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let answers = BufReader::new(process.stdout.take().unwrap()).lines();
+        let mut prompt = Prompt { process, answers };
+        prompt.ask("consistency");
+        prompt
+    }
+
+    /// Returns the first answer or error that follows `command`.
+    fn ask(&mut self, command: &str) -> Value {
+        writeln!(self.process.stdin.as_ref().unwrap(), "{command}").unwrap();
+        cli::parsed(&self.answers.next().unwrap().unwrap())
+    }
+
+    /// Ends the input, and returns the remaining answers and errors.
+    fn close(&mut self) -> Vec<Value> {
+        drop(self.process.stdin.take());
+        self.answers.by_ref().map(|line| cli::parsed(&line.unwrap())).collect()
+    }
+
+    fn signal(&self, name: &str) {
+        let id = self.process.id().to_string();
+        assert!(Command::new("kill").args([name, &id]).status().unwrap().success());
+    }
+}
+
+impl Drop for Prompt {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 }
 

@@ -32,13 +32,13 @@ impl KeyReader {
         self.options.level
     }
 
-    /// Reads `keys`, and passes the replies to `on_read` in order. They have only the key, its
-    /// value and its TTL.
+    /// Reads `keys`, and passes each to `on_read` with its reply, in order. A report has only the
+    /// key, its value and its TTL.
     pub fn read(
         &mut self,
         backend: &mut dyn CommandBackend,
         mut keys: &[Vec<u8>],
-        mut on_read: impl FnMut(ReadReport) -> Result<(), CommandError>,
+        mut on_read: impl FnMut(&Key, Result<ReadReport, Error>) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         while !keys.is_empty() {
             let done = self.read_batch(backend, keys, &mut on_read)?;
@@ -52,7 +52,7 @@ impl KeyReader {
         &mut self,
         backend: &mut dyn CommandBackend,
         keys: &[Vec<u8>],
-        mut on_read: impl FnMut(ReadReport) -> Result<(), CommandError>,
+        mut on_read: impl FnMut(&Key, Result<ReadReport, Error>) -> Result<(), CommandError>,
     ) -> Result<usize, CommandError> {
         check_goes_on(backend)?;
         let keys = keys.iter().take(self.batch_size).map(Key::new);
@@ -74,11 +74,11 @@ impl KeyReader {
                 replies = self.get(backend, &mut disputed)?;
             }
             let read = match read {
-                Some(read) => report(key, &read),
-                None => replies.pop_front().expect("a batch answers its first get")?,
+                Some(read) => Ok(report(key, &read)),
+                None => replies.pop_front().expect("a batch answers its first get"),
             };
-            bytes += value_bytes(&read);
-            on_read(read)?;
+            bytes += read.as_ref().map_or(0, value_bytes);
+            on_read(key, read)?;
         }
 
         self.batch_size = fitting(bytes, count).min(count * GROWTH).min(MAX_BATCH);

@@ -53,7 +53,7 @@ impl Backend for EngineCluster {
 
     /// Skips the temporary keys under the session's prefix. Omits keys that are invalid in kvsim.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        let mut scanned = self.client.scan("")?;
+        let mut scanned = self.scan_all()?;
         let is_scratch =
             |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
         scanned.found.retain(|key| !is_scratch(key));

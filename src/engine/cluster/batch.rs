@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use kvsim_core::node::agreed_reads::AgreedRead;
 use kvsim_core::types::{Key, Level};
-use kvsim_sim::api::{Error, KeyRequest, OpReport};
+use kvsim_sim::api::{Error, KeyRequest, OpReport, RequestOptions, Scanned};
 
 use super::{EngineCluster, PutMode};
-use crate::engine::adapter::Request;
+use crate::engine::adapter::{Request, Scan};
 use crate::engine::live::bulk::MAX_WRITE_BYTES;
 use crate::engine::workload::OnFailure;
 
@@ -94,9 +94,18 @@ impl EngineCluster {
         self.own_nodes()?.max_value()
     }
 
-    /// Begins or ends a `dump`.
-    pub(crate) fn set_dumping(&mut self, is_on: bool) {
-        self.client.set_dumping(is_on);
+    /// Begins a `dump` with these `options`, or ends it.
+    pub(crate) fn set_dumping(&mut self, options: Option<RequestOptions>) {
+        self.client.set_dumping(options.is_some());
+        self.dump_options = options;
+    }
+
+    /// Lists all keys as the running `dump` will read them, or else at the default level.
+    pub(super) fn scan_all(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        self.renew_members();
+        let RequestOptions { level, via, .. } = self.dump_options.clone().unwrap_or_default();
+        let via = via.map(|name| self.endpoint(&name)).transpose()?;
+        self.client.scan(&Scan { prefix: "", level: level.unwrap_or(self.levels.read), via })
     }
 
     /// Returns the reason why the running `dump` may not show the store at one moment.

@@ -17,7 +17,7 @@ use kvsim_sim::history::Ownership;
 
 use super::{EngineCluster, EngineSettings, new_history};
 use crate::engine::EngineUrl;
-use crate::engine::adapter::{Access, Endpoint, NodeView, Request, error, locked};
+use crate::engine::adapter::{Access, Endpoint, NodeView, Request, error, locked, with_hint};
 use crate::engine::live::{UndecidedPeers, parse_peer};
 use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
@@ -49,6 +49,7 @@ impl EngineCluster {
             password,
             uses_tls: url.uses_tls,
             database: url.database,
+            url_addresses: url.addresses.clone(),
             ..Access::new(settings.timeout)
         };
         let mut cluster = EngineCluster::new(url.kind, access, settings)?;
@@ -59,31 +60,22 @@ impl EngineCluster {
         for address in &url.addresses {
             match cluster.first_view(address) {
                 Ok(view) => views.push(view),
-                Err(failure) => failures.push((address, failure)),
+                Err(failure) => failures.push(failure),
             }
         }
         let Some(first) = views.first() else {
-            let (_, failure) = failures.into_iter().next().ok_or(Error::NoNodes)?;
+            let failure = failures.into_iter().next().ok_or(Error::NoNodes)?;
             return Err(with_advice(failure, url));
         };
 
-        let mut members = merged_members(&views)?;
-        // A member whose address in the URL did not answer is named too: it may be needed later.
-        for (address, _) in failures {
-            if let Some(member) = members.iter_mut().find(|member| member.address == *address) {
-                member.is_named = true;
-            }
-        }
-        // Put the named members first.
-        members.sort_by_key(|member| !member.is_named);
-        *locked(&cluster.access.endpoints) = members;
-
+        cluster.access.set_members(merged_members(&views)?);
         cluster.version = first.version.clone().unwrap_or_else(|| "(version unknown)".to_owned());
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
         cluster.history = new_history(Ownership::Guest(cluster.prefix.clone()));
         cluster.url = Some(url.clone());
         if let Some(footprint) = url.kind.footprint() {
-            cluster.room = Some(Room::new(footprint, Arc::clone(&cluster.access), settings.room));
+            let access = Arc::clone(&cluster.access);
+            cluster.room = Some(Room::new(cluster.engine, footprint, access, settings.room));
         }
         Ok(cluster)
     }
@@ -105,20 +97,17 @@ impl EngineCluster {
         }
     }
 
-    /// Returns a one-time notice about where requests go, if the URL turned out to point to a
-    /// replica.
-    pub(crate) fn take_redirect_notice(&mut self) -> Option<String> {
-        let notice = locked(&self.access.redirect_notice).clone();
-        if self.url.is_none() || notice == self.last_redirect_notice {
-            return None;
-        }
-        self.last_redirect_notice.clone_from(&notice);
-        notice
+    /// Returns the [notices](Access::notices) that the user has yet to see.
+    pub(crate) fn take_notices(&mut self) -> Vec<String> {
+        let notices = locked(&self.access.notices)[self.shown_notices..].to_vec();
+        self.shown_notices += notices.len();
+        notices
     }
 
     /// Returns a permit for a workload, or E124 if it exceeds the quota. Returns `None` if there is
     /// no quota, because the session is not a guest.
-    pub(crate) fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
+    pub(crate) fn admit(&mut self, demand: Demand) -> Result<Option<Permit>, Error> {
+        self.renew_members();
         self.room.as_ref().map(|room| room.admit(demand)).transpose()
     }
 
@@ -187,8 +176,7 @@ fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
 
 /// Adds a connection hint to the first request's error.
 fn with_advice(failure: Error, url: &EngineUrl) -> Error {
-    if !matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable)
-    {
+    if !matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout) {
         return failure;
     }
 
@@ -197,7 +185,7 @@ fn with_advice(failure: Error, url: &EngineUrl) -> Error {
         hint += "; use the host that its certificate names, and set `SSL_CERT_FILE` to the CA \
              certificate";
     }
-    Error::External(failure.diagnostic().hint(hint))
+    with_hint(&failure, hint)
 }
 
 /// By default, a primary waits 5 s before it sends its data to a new replica.

@@ -20,7 +20,7 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
     let Some(first) = requests.first() else { return Vec::new() };
     let mut leases = BTreeMap::new();
     // All requests have the same `via` node and level, and either all are writes or none is.
-    let result = match client.prove_via(first) {
+    let result = match client.prove(first.via.as_ref(), first.is_write()) {
         Ok(()) if first.is_write() => write(client, requests, &mut leases),
         Ok(()) => read(client, requests).map(Outcome::Answered),
         Err(error) => Err(error),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use ureq::http::StatusCode;
 
 use super::call::Call;
-use crate::engine::adapter::{Endpoint, denied, error, full, refused, unconfirmed};
+use crate::engine::adapter::{Endpoint, denied, error, full, refused, unconfirmed, unexplained};
 
 /// A failure, with etcd's words for it.
 pub struct Failure {
@@ -16,7 +16,7 @@ pub struct Failure {
     why: String,
 }
 
-/// Each cause but the last two proves that the call had no effect.
+/// Each cause but the last three proves that the call had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
     /// The token has expired, or the users or roles have changed since the login.
@@ -35,6 +35,8 @@ pub enum Cause {
     Invalid,
     /// The database is full. etcd may say so after it has applied a write.
     Full,
+    /// The member has no leader, or has waited for the others in vain.
+    NoMajority,
     Unknown,
 }
 
@@ -72,6 +74,9 @@ impl Failure {
             (Some(PERMISSION_DENIED), _) | (_, "user name is empty") => Cause::Denied,
             (Some(INVALID_ARGUMENT), _) if is_login => Cause::Denied,
             (Some(INVALID_ARGUMENT), _) => Cause::Invalid,
+            (Some(UNAVAILABLE | DEADLINE_EXCEEDED), _) | (_, "context deadline exceeded") => {
+                Cause::NoMajority
+            }
             _ => Cause::Unknown,
         };
         Failure { cause, why }
@@ -107,7 +112,8 @@ impl Failure {
             Cause::NoRevision => error(ErrorCode::ConditionFailed, why, "try again"),
             Cause::Invalid => refused(node, why),
             Cause::Full => full(node, why, call.is_write()),
-            Cause::Unknown => unconfirmed(node, why, call.is_write()),
+            Cause::NoMajority => unconfirmed(node, why, call.is_write()),
+            Cause::Unknown => unexplained(node, why, call.is_write()),
         }
     }
 }
@@ -119,8 +125,10 @@ fn is_about_size(call: &Call, text: &str) -> bool {
 }
 
 const INVALID_ARGUMENT: u64 = 3;
+const DEADLINE_EXCEEDED: u64 = 4;
 const PERMISSION_DENIED: u64 = 7;
 const RESOURCE_EXHAUSTED: u64 = 8;
+const UNAVAILABLE: u64 = 14;
 const UNAUTHENTICATED: u64 = 16;
 
 #[cfg(test)]
@@ -143,6 +151,22 @@ mod tests {
             assert!(Reply::<KeyResult>::parse(reply.as_bytes(), &WRITE).is_none());
             assert!(is_indeterminate(&WRITE, reply));
             assert!(!is_indeterminate(&Call::Range(Range::default()), reply));
+        }
+    }
+
+    #[test]
+    fn only_a_missing_majority_calls_for_a_failover() {
+        for (code, message, is_advised) in [
+            (14, "etcdserver: no leader", true),
+            (2, "context deadline exceeded", true),
+            (3, "etcdserver: too many operations in txn request", false),
+            (15, "etcdserver: corrupt cluster", false),
+        ] {
+            let reply = serde_json::json!({ "code": code, "message": message }).to_string();
+            let failure = Failure::parse(&WRITE, StatusCode::OK, reply.as_bytes());
+            let text = failure.into_error(&Endpoint::named("a", "a:1"), &WRITE).to_string();
+            assert!(text.contains(message), "{text}");
+            assert_eq!(text.contains("failover"), is_advised, "{text}");
         }
     }
 

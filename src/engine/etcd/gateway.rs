@@ -11,8 +11,9 @@ use ureq::Agent;
 
 use super::call::Call;
 use super::failure::{Cause, Failure};
+use super::metrics::Metrics;
 use super::reply::{Body, Ignored, Login, Reply};
-use crate::engine::adapter::{Access, Endpoint, PreferredNode, no_response, unproven};
+use crate::engine::adapter::{Access, Endpoint, PreferredNode, error, no_response, unproven};
 use crate::engine::live::{connecting, peer_config};
 use crate::users::Users;
 
@@ -70,25 +71,30 @@ impl Gateway {
         let name = self.access.user.as_deref().unwrap_or("root");
         let password = self.access.password.as_deref().unwrap_or_default();
         let call = Call::LogIn { name, password };
-        let try_at = |node: &Endpoint| match self.exchange::<Login>(node, &call, None)? {
-            Ok(reply) => Ok(Some(reply.body.token)),
-            Err(Failure { cause: Cause::NoAuthentication, .. }) => Ok(None),
-            Err(failure) => Err(failure.into_error(node, &call)),
+        let try_at = |node: &Endpoint| match self.exchange::<Login>(node, &call, None) {
+            Ok(Ok(reply)) => Ok(Some(reply.body.token)),
+            Ok(Err(Failure { cause: Cause::NoAuthentication, .. })) => Ok(None),
+            Ok(Err(Failure { cause: Cause::NoMajority, .. })) => Err(no_login(node)),
+            Ok(Err(failure)) => Err(failure.into_error(node, &call)),
+            Err(error) if error.code() == ErrorCode::Timeout && self.is_alive(node) => {
+                Err(no_login(node))
+            }
+            Err(error) => Err(error),
         };
 
         // Only a named member may see the password. If `node` is none, or takes no logins because
         // it is a learner, `PreferredNode` tries the named members, starting with the first.
         match node.is_named.then(|| try_at(node)) {
-            Some(Err(error)) if error.code() == ErrorCode::NoAnswer && self.has_members() => {}
+            Some(Err(error))
+                if error.code() == ErrorCode::NoAnswer && self.access.has_members() => {}
             Some(result) => return result,
             None => {}
         }
         PreferredNode { index: 0 }.send(&self.access, None, try_at)
     }
 
-    /// Returns false while the session connects, and has only the addresses of its URL.
-    pub fn has_members(&self) -> bool {
-        !self.access.endpoints().is_empty()
+    fn is_alive(&self, node: &Endpoint) -> bool {
+        self.exchange::<Ignored>(node, &Call::IDENTIFY, None).is_ok()
     }
 
     /// Posts a read-only request. Returns `None` if the configured user lacks permission.
@@ -107,8 +113,10 @@ impl Gateway {
         }
     }
 
-    /// Returns the text of a member's metrics. They need no login.
-    pub fn metrics(&self, node: &Endpoint) -> Result<String, Error> {
+    pub fn metrics(&self, node: &Endpoint) -> Result<Metrics, Error> {
+        if !node.is_named {
+            self.check_ids(node)?;
+        }
         let is_write = false;
         let to_error = |failure| no_response(node, &failure, is_write);
         let response = self
@@ -121,6 +129,7 @@ impl Gateway {
             .with_config()
             .limit(MAX_RESPONSE_BYTES)
             .read_to_string()
+            .map(Metrics)
             .map_err(to_error)
     }
 
@@ -161,7 +170,10 @@ impl Gateway {
         if let Some(token) = token {
             request = request.header("authorization", token);
         }
-        let to_error = |failure| no_response(node, &failure, is_write);
+        let to_error = |failure| match failure {
+            ureq::Error::Protocol(_) if !is_write => self.no_http(node),
+            _ => no_response(node, &failure, is_write),
+        };
         let body = serde_json::to_string(call).expect("a call has no map, so it always serializes");
         let (head, mut body) = request.send(body).map_err(to_error)?.into_parts();
         let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(to_error)?;
@@ -173,7 +185,26 @@ impl Gateway {
         }
         Ok(Err(Failure::parse(call, head.status, &bytes)))
     }
+
+    /// Returns the error for a port that does not speak HTTP/1. A member that has a port for HTTP
+    /// advertises only the other one, for gRPC.
+    fn no_http(&self, node: &Endpoint) -> Error {
+        let message = format!("{} does not speak HTTP, so it may serve only gRPC", node.address);
+        if node.is_named {
+            return error(ErrorCode::Unsupported, message, LIST_HTTP_PORTS);
+        }
+        self.access
+            .notify(format!("some members advertise a port without HTTP; {LIST_HTTP_PORTS}"));
+        error(ErrorCode::NodeState, message, LIST_HTTP_PORTS)
+    }
 }
 
+fn no_login(node: &Endpoint) -> Error {
+    let message = format!("{} answers, but etcd checks no password without a majority", node.name);
+    error(ErrorCode::NoQuorum, message, "bring the members back")
+}
+
+const LIST_HTTP_PORTS: &str = "if etcd runs with `--listen-client-http-urls`, list that port of \
+                               each member, as in `--connect etcd://HOST:PORT,HOST:PORT`";
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;

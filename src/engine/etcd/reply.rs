@@ -50,6 +50,8 @@ pub struct Header {
     /// The store's revision after the call.
     #[serde(deserialize_with = "number")]
     pub revision: u64,
+    #[serde(deserialize_with = "number")]
+    pub raft_term: u64,
 }
 
 impl Header {

@@ -14,14 +14,13 @@
 
 mod batch;
 mod scan;
+mod ttls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kvsim_core::types::{
-    CacheMode, Condition, Duration, Key, KeyChange, Level, Unchanged, Value, Version,
-};
+use kvsim_core::types::{CacheMode, Condition, Key, KeyChange, Level, Unchanged, Value, Version};
 use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use redis_protocol::redis_keyslot;
 
@@ -31,8 +30,8 @@ use super::replication;
 use super::server::Server;
 use super::slots::SlotMap;
 use crate::engine::adapter::{
-    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions,
-    refused, unconfirmed, unsupported,
+    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, Scan, error,
+    no_transactions, unavailable, unexplained, unsupported,
 };
 
 pub struct ValkeyClient {
@@ -111,6 +110,11 @@ impl ValkeyClient {
         }
     }
 
+    /// A map from a time of trouble may lack replicas that a write must reach.
+    fn drop_weak_map(&mut self, request: &Request) {
+        self.map.take_if(|map| !map.is_ok && request.is_write());
+    }
+
     /// Returns the node to try first, and an [`Answer`] that has only `replicas` and `needed`.
     /// Fails if the consistency level cannot be met.
     fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
@@ -146,8 +150,9 @@ impl ValkeyClient {
         }
 
         let node = match &request.via {
-            Some(via) => map.current(via).clone(),
-            None => shard.primary().clone(),
+            // A node of another shard would only redirect each read of a `dump`.
+            Some(via) if !request.reads_ttl || shard.has(via) => map.current(via).clone(),
+            _ => shard.primary().clone(),
         };
         Ok((node, Answer { replicas: shard.names(), needed, ..Answer::default() }))
     }
@@ -176,6 +181,7 @@ impl ValkeyClient {
         let (mut node, routed) = self.route(request)?;
         let mut is_asking = false;
         for _ in 0..MAX_REDIRECTIONS {
+            request.clear(&node)?;
             request.note_node(&node);
             let outcome = self.with_connection(&node, |connection| {
                 attempt(connection, &access, request, routed.needed, is_asking)
@@ -189,18 +195,19 @@ impl ValkeyClient {
                 }
             }
         }
-        Err(refused(&node, "the nodes redirect to each other"))
+        Err(unavailable(&node, "the nodes redirect to each other"))
     }
 }
 
 impl Client for ValkeyClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
+        self.drop_weak_map(request);
         let had_map = self.map.is_some();
         let error = match self.send(request) {
             Ok(answer) => return Ok(answer.into_report(request)),
             Err(error) => error,
         };
-        self.map = None;
+        let map = self.map.take();
 
         // These errors mean that nothing was sent: the node was unreachable, the shard was too
         // small, or the server could not be verified. A stale map can cause each of them, so try
@@ -209,7 +216,15 @@ impl Client for ValkeyClient {
             error.code(),
             ErrorCode::NoAnswer | ErrorCode::NoQuorum | ErrorCode::NodeState
         );
-        if had_map && is_unsent { self.call(request) } else { Err(error) }
+        if had_map && is_unsent {
+            return self.call(request);
+        }
+        match map.as_ref().and_then(|map| map.shard_of(request.key)) {
+            Some(shard) if !request.is_write() && request.via.is_none() => {
+                Err(shard.explain(error))
+            }
+            _ => Err(error),
+        }
     }
 
     /// Batches are small because Ctrl-C must wait for one, and its keys may be sent one by one.
@@ -244,7 +259,7 @@ impl Client for ValkeyClient {
 
     /// Lists only string keys, because `get` cannot read other types. Without a prefix, it counts
     /// those as omitted.
-    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+    fn scan(&mut self, Scan { prefix, via, .. }: &Scan) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         self.map = None;
         // If a cluster's other nodes are hidden, only one node can be scanned. That suffices for
         // the session's own keys, which have a prefix, but a list of all keys would be incomplete.
@@ -260,20 +275,24 @@ impl Client for ValkeyClient {
         let mut omitted = BTreeMap::new();
         let mut is_rebalancing = false;
         let access = Arc::clone(&self.access);
-        for shard in self.map()?.shards.clone() {
+        let map = self.map()?.clone();
+        for shard in &map.shards {
+            let via = via.as_ref().filter(|via| shard.has(via));
+            let node = via.map_or(shard.primary(), |via| map.current(via));
             // A key that moves can be missed on both of its nodes. Only a primary itself knows
             // that it is handing over a slot, so ask each one before and after its scan.
-            self.with_connection(shard.primary(), |connection| {
-                let before = SlotMap::fetch(connection, &access)?.settled_epoch(&shard);
+            let scanned = self.with_connection(node, |connection| {
+                let before = SlotMap::fetch(connection, &access)?.settled_epoch(shard);
                 let strings = scan::strings(connection, &pattern)?;
                 if lists_all_keys {
                     scan::count_others(connection, &strings, &mut omitted)?;
                 }
                 found.extend(strings);
-                let after = SlotMap::fetch(connection, &access)?.settled_epoch(&shard);
+                let after = SlotMap::fetch(connection, &access)?.settled_epoch(shard);
                 is_rebalancing |= before.is_none() || after != before;
                 Ok(())
-            })?;
+            });
+            scanned.map_err(|error| if via.is_none() { shard.explain(error) } else { error })?;
         }
         Ok(Scanned { is_rebalancing, omitted, ..Scanned::complete(found.into_iter().collect()) })
     }
@@ -285,6 +304,18 @@ impl Client for ValkeyClient {
         self.with_connection(&node, |connection| {
             connection.ask(&["SCAN", "0", "COUNT", "1"]).map(drop)
         })
+    }
+
+    /// Fetching a map adds its nodes. Only that of a healthy cluster shows which have left.
+    fn renew_members(&mut self) {
+        self.map = None;
+        let access = Arc::clone(&self.access);
+        if let Ok(map) = self.map()
+            && map.is_ok
+            && map.lists_all
+        {
+            access.set_members(map.members.clone());
+        }
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
@@ -328,61 +359,6 @@ impl Client for ValkeyClient {
     }
 }
 
-/// Returns the reply to a GET and the value's TTL. Uses a transaction, because an intervening write
-/// would pair the old value with the new TTL.
-fn get_with_ttl(
-    connection: &mut Connection,
-    key: &[u8],
-) -> Result<(Reply, Option<Duration>), Error> {
-    if connection.ask_if_allowed(&["MULTI"])?.is_none() {
-        return get_around_ttl(connection, key);
-    }
-    let is_write = false;
-    let get = connection.send(&[b"GET", key], is_write)?;
-    let pttl = connection.send(&[b"PTTL", key], is_write)?;
-    let exec = connection.send(&["EXEC"], is_write)?;
-    // Any error fails the whole request, or the value would appear to have no TTL.
-    for reply in [&get, &pttl, &exec] {
-        if let Reply::Error(_) = reply {
-            return Ok((reply.clone(), None));
-        }
-    }
-
-    let Reply::Array(replies) = exec else { return Err(refused(&connection.node, UNEXPECTED)) };
-    match <[Reply; 2]>::try_from(replies) {
-        Ok([value, Reply::Integer(milliseconds)]) => Ok((value, ttl_of(milliseconds))),
-        _ => Err(refused(&connection.node, UNEXPECTED)),
-    }
-}
-
-/// Like [`get_with_ttl`], for users who may not run transactions. Reads the value before and after
-/// the TTL, and retries until both reads agree. A write of the same value in between goes
-/// unnoticed.
-fn get_around_ttl(
-    connection: &mut Connection,
-    key: &[u8],
-) -> Result<(Reply, Option<Duration>), Error> {
-    let is_write = false;
-    let mut value = connection.send(&[b"GET", key], is_write)?;
-    for _ in 0..MAX_READS {
-        let ttl = connection.send(&[b"PTTL", key], is_write)?;
-        let reread = connection.send(&[b"GET", key], is_write)?;
-        match ttl {
-            Reply::Error(_) => return Ok((ttl, None)),
-            Reply::Integer(milliseconds) if reread == value => {
-                return Ok((value, ttl_of(milliseconds)));
-            }
-            _ => value = reread,
-        }
-    }
-    Err(Error::Contended { may_have_written: false })
-}
-
-/// Converts a PTTL reply, which is negative if the key is missing or has no TTL.
-fn ttl_of(milliseconds: i64) -> Option<Duration> {
-    u64::try_from(milliseconds).ok().map(|milliseconds| Duration::from_millis(milliseconds.max(1)))
-}
-
 /// Finds the target of a redirection in the slot map of the node that sent it. The redirection
 /// itself has only an address, and no node id to verify the server there.
 fn redirection(
@@ -399,7 +375,7 @@ fn redirection(
     }
     let shard = map
         .shard_of(request.key)
-        .ok_or_else(|| refused(&connection.node, "no node serves this key"))?;
+        .ok_or_else(|| unavailable(&connection.node, "no node serves this key"))?;
     Ok(Attempt::Redirected { to: shard.primary().clone(), is_migrating: false })
 }
 
@@ -420,6 +396,7 @@ fn attempt(
     is_asking: bool,
 ) -> Result<Attempt, Error> {
     connection.set_cache_mode(request.cache)?;
+    replication::check_can_wait(connection, needed)?;
     // With `via`, a get may go to a replica, which in a cluster serves it only after READONLY. A
     // standalone server replies to READONLY with an error, which is ignored.
     let may_read_replica = request.via.is_some() && !request.is_write();
@@ -430,7 +407,7 @@ fn attempt(
         connection.ask(&["ASKING"])?;
     }
     let (reply, ttl) = if request.reads_ttl {
-        get_with_ttl(connection, request.key.bytes())?
+        ttls::read_one(connection, request.key.bytes())?
     } else {
         (connection.send(&command(request)?, request.is_write())?, None)
     };
@@ -448,7 +425,7 @@ fn attempt(
             };
         }
         reply if !is_expected(request, reply) => {
-            return Err(unconfirmed(&connection.node, UNEXPECTED, request.is_write()));
+            return Err(unexplained(&connection.node, UNEXPECTED, request.is_write()));
         }
         // Only `WRITE_IF` returns a list: the value that failed the condition. The store has no
         // versions to report with it.
@@ -567,8 +544,6 @@ fn bulk(reply: &Reply) -> Option<&[u8]> {
 }
 
 const MAX_REDIRECTIONS: usize = 5;
-/// The maximum number of rereads under contention.
-const MAX_READS: usize = 100;
 
 #[cfg(test)]
 mod tests {

@@ -16,8 +16,8 @@ use kvsim_sim::api::{Error, ErrorCode};
 
 use super::rejection::Rejection;
 use crate::engine::adapter::{
-    Access, Endpoint, Socket, denied, describe, error, full, refused, unconfirmed, unproven,
-    unreachable,
+    Access, Endpoint, Socket, denied, describe, error, full, refused, unavailable, unconfirmed,
+    unexplained, unproven, unreachable, with_hint,
 };
 
 /// A connection. After an error of [`Connection::send`] or [`Connection::pipeline`] it must not be
@@ -27,6 +27,10 @@ pub struct Connection {
     stream: Box<dyn Socket>,
     /// True after `CLIENT NO-TOUCH ON`.
     is_peeking: bool,
+    /// True once the server has accepted a `WAIT`.
+    pub may_wait: bool,
+    /// True once the server has refused a transaction of reads.
+    pub lacks_transactions: bool,
 }
 
 impl Connection {
@@ -37,7 +41,13 @@ impl Connection {
     pub fn open(node: &Endpoint, access: &Access) -> Result<Connection, Error> {
         let stream = connect(&node.address, access)
             .map_err(|failure| unreachable(node, describe(&failure)))?;
-        let mut connection = Connection { node: node.clone(), stream, is_peeking: false };
+        let mut connection = Connection {
+            node: node.clone(),
+            stream,
+            is_peeking: false,
+            may_wait: false,
+            lacks_transactions: false,
+        };
 
         // Verify the id before sending the password, unless the server reveals it only after login.
         let is_verified = node.is_named || connection.verify_id()?;
@@ -135,7 +145,7 @@ impl Connection {
     pub fn send(&mut self, words: &[impl AsRef<[u8]>], is_write: bool) -> Result<Reply, Error> {
         let mut replies = Vec::new();
         self.pipeline(&[words], is_write, &mut replies)?;
-        replies.pop().ok_or_else(|| unconfirmed(&self.node, UNEXPECTED, is_write))
+        replies.pop().ok_or_else(|| unexplained(&self.node, UNEXPECTED, is_write))
     }
 
     /// Sends all `commands` before waiting for a reply. On error, `replies` keeps the replies
@@ -153,7 +163,13 @@ impl Connection {
         {
             return Err(self.refusal(why));
         }
-        result.map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
+        result.map_err(|failure| match failure.kind() {
+            ErrorKind::FileTooLarge if !is_write => too_large(),
+            ErrorKind::FileTooLarge | ErrorKind::InvalidData => {
+                unexplained(&self.node, failure, is_write)
+            }
+            _ => unconfirmed(&self.node, describe(&failure), is_write),
+        })
     }
 
     /// Sends a command that writes no key. An error reply becomes an error.
@@ -166,18 +182,21 @@ impl Connection {
 
     /// Like [`Connection::ask`], for a command with a text reply.
     pub fn text(&mut self, words: &[&str]) -> Result<String, Error> {
-        self.text_if_allowed(words)?
-            .ok_or_else(|| denied(&self.node, format!("it does not allow `{}`", words.join(" "))))
+        self.text_if_allowed(words)?.ok_or_else(|| self.forbidden(&words.join(" ")))
+    }
+
+    /// Returns the error for a `command` that the user may not run, or that the server lacks.
+    pub fn forbidden(&self, command: &str) -> Error {
+        let error = denied(&self.node, format!("it does not allow `{command}`"));
+        with_hint(&error, format!("grant the user `+{}`", command.replace(' ', "|").to_lowercase()))
     }
 
     /// Like [`Connection::ask`], but returns `None` if the user may not run the command, or the
     /// server lacks it.
     pub fn ask_if_allowed(&mut self, words: &[&str]) -> Result<Option<Reply>, Error> {
         match self.send(words, NOT_A_WRITE)? {
-            Reply::Error(why) => match Rejection::parse(&why) {
-                Rejection::NotPermitted | Rejection::UnknownCommand => Ok(None),
-                _ => Err(self.refusal(&why)),
-            },
+            Reply::Error(why) if Rejection::parse(&why).is_forbidden() => Ok(None),
+            Reply::Error(why) => Err(self.refusal(&why)),
             reply => Ok(Some(reply)),
         }
     }
@@ -194,18 +213,18 @@ impl Connection {
     /// Returns the error for an error reply. The server has not run the command.
     pub fn refusal(&self, why: &str) -> Error {
         let node = &self.node;
-        let with_hint = |error: Error, hint| Error::External(error.diagnostic().hint(hint));
         let is_indeterminate = false;
         match Rejection::parse(why) {
             Rejection::NotLoggedIn | Rejection::NotPermitted => denied(node, why),
-            Rejection::ReadOnly => with_hint(refused(node, why), "send writes to its primary"),
+            Rejection::ReadOnly => with_hint(&refused(node, why), "send writes to its primary"),
             Rejection::WrongType => with_hint(
-                refused(node, why),
+                &refused(node, why),
                 "the key holds a list, a hash or the like, so use the store's own client",
             ),
+            Rejection::MissesNodes => unavailable(node, why),
             Rejection::OutOfMemory => full(node, why, is_indeterminate),
             Rejection::TooManyClients => with_hint(
-                full(node, why, is_indeterminate),
+                &full(node, why, is_indeterminate),
                 "close other connections, or raise its `maxclients`",
             ),
             Rejection::Overflow => error(
@@ -246,7 +265,7 @@ impl Connection {
                 Err(failure) => return Err(failure),
             }
             while let Some((reply, length)) =
-                decode(&bytes).map_err(|_| io::Error::other(UNEXPECTED))?
+                decode(&bytes).map_err(|_| io::Error::new(ErrorKind::InvalidData, UNEXPECTED))?
             {
                 replies.push(reply);
                 if replies.len() >= commands.len() {
@@ -255,8 +274,14 @@ impl Connection {
                 bytes.drain(..length);
             }
         }
-        Err(io::Error::other("the response is too large"))
+        Err(io::Error::new(ErrorKind::FileTooLarge, "the response is too large"))
     }
+}
+
+/// Returns the error for a read whose value is beyond [`MAX_VALUE_BYTES`].
+pub fn too_large() -> Error {
+    let message = format!("the value is too large: kvsim reads {} MiB", MAX_VALUE_BYTES >> 20);
+    error(ErrorCode::TooLarge, message, "use the store's own client")
 }
 
 /// Returns the text of a reply, or `None` for an error or any other reply.
@@ -307,5 +332,7 @@ fn connect(address: &str, access: &Access) -> io::Result<Box<dyn Socket>> {
 pub const UNEXPECTED: &str = "not a valid Valkey or Redis response";
 /// The `is_write` argument for a command that writes no key.
 const NOT_A_WRITE: bool = false;
-/// The maximum reply size: enough for the largest value or a page of keys.
-const MAX_REPLY_BYTES: usize = 64 << 20;
+/// The largest value that kvsim reads. The server allows 512 MB, and keeps a copy while it replies.
+pub const MAX_VALUE_BYTES: usize = 64 << 20;
+/// Enough for that value with its framing, or for a page of keys.
+const MAX_REPLY_BYTES: usize = MAX_VALUE_BYTES + 1024;

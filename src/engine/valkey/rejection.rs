@@ -19,6 +19,8 @@ pub enum Rejection {
     TooManyClients,
     NotANumber,
     Overflow,
+    /// The server misses other nodes: a majority, its primary, or enough replicas.
+    MissesNodes,
     /// Any other `ERR`.
     Generic,
     /// Any other code, such as `LOADING`.
@@ -26,6 +28,11 @@ pub enum Rejection {
 }
 
 impl Rejection {
+    /// Returns true if the user may not run the command, or the server lacks it.
+    pub fn is_forbidden(self) -> bool {
+        matches!(self, Rejection::NotPermitted | Rejection::UnknownCommand)
+    }
+
     pub fn parse(reply: &str) -> Rejection {
         let (code, text) = reply.split_once(' ').unwrap_or((reply, ""));
         match code {
@@ -36,6 +43,10 @@ impl Rejection {
             "READONLY" => Rejection::ReadOnly,
             "WRONGTYPE" => Rejection::WrongType,
             "OOM" => Rejection::OutOfMemory,
+            "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS" => Rejection::MissesNodes,
+            // A command within a script: in the words of Redis 7.2 and later, and of 7.0.
+            "ERR" if text.starts_with("ACL failure in script") => Rejection::NotPermitted,
+            "ERR" if text.starts_with("The user executing the script") => Rejection::NotPermitted,
             "ERR" if text.starts_with("unknown") => Rejection::UnknownCommand,
             "ERR" if text.starts_with("max number of clients") => Rejection::TooManyClients,
             "ERR" if text.starts_with("value is not an integer") => Rejection::NotANumber,

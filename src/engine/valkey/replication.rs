@@ -5,7 +5,8 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_sim::api::Error;
 
 use super::connection::{Connection, Reply, UNEXPECTED, field};
-use crate::engine::adapter::{Access, unconfirmed};
+use super::rejection::Rejection;
+use crate::engine::adapter::{Access, unconfirmed, unexplained, with_hint};
 
 /// A line of a primary's `INFO`, such as `slave0:ip=10.0.0.2,port=6379,state=online,offset=7`.
 pub struct ReplicaLine<'a> {
@@ -44,6 +45,21 @@ impl<'a> ReplicaLine<'a> {
             is_rdb_channel: value("type=") == Some("rdb-channel"),
         })
     }
+}
+
+/// Fails if a write could not be [confirmed](wait) by `needed` nodes, for lack of a permission.
+/// `WAIT` is in neither of the categories `@read` and `@write`.
+pub fn check_can_wait(connection: &mut Connection, needed: usize) -> Result<(), Error> {
+    if needed > 1 && !connection.may_wait {
+        // A replica has another error for this, and will refuse or redirect the write too.
+        if let Reply::Error(why) = connection.send(&["WAIT", "0", "1"], false)?
+            && Rejection::parse(&why).is_forbidden()
+        {
+            return Err(connection.forbidden("WAIT"));
+        }
+        connection.may_wait = true;
+    }
+    Ok(())
 }
 
 /// Waits until `needed` nodes, the primary among them, have the outcome of the connection's earlier
@@ -94,7 +110,7 @@ fn wait_for_offset(
     let clock = MonotonicClock::start();
     let mut info = replication_info(connection)?;
     let Some(goal) = field(&info, "master_repl_offset").and_then(|text| text.parse().ok()) else {
-        return Err(unconfirmed(&connection.node, UNEXPECTED, IS_WRITE));
+        return Err(unexplained(&connection.node, UNEXPECTED, IS_WRITE));
     };
     loop {
         let lines = ReplicaLine::all(&info);
@@ -117,7 +133,11 @@ fn replication_info(connection: &mut Connection) -> Result<String, Error> {
 
 fn not_confirmed(connection: &Connection, reply: Reply) -> Error {
     let why = if let Reply::Error(why) = &reply { why } else { UNEXPECTED };
-    unconfirmed(&connection.node, why, IS_WRITE)
+    let error = unexplained(&connection.node, why, IS_WRITE);
+    if Rejection::parse(why).is_forbidden() {
+        return with_hint(&error, "grant the user `+wait` and `+info`");
+    }
+    error
 }
 
 /// Any failure here leaves the earlier write indeterminate.

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use kvsim_sim::api::Error;
 
 use super::connection::{Connection, field};
-use crate::engine::adapter::{Access, Endpoint, refused};
+use crate::engine::adapter::{Access, Endpoint, unsupported};
 use crate::engine::room::{Footprint, Gauge, Space};
 
-/// The buffers of a connection count towards `maxmemory`, so even reads can evict keys.
+/// The buffers of a connection count towards `maxmemory`, so even reads can evict keys. A replica
+/// that catches up evicts none.
 pub const FOOTPRINT: Footprint = Footprint {
     per_key: 128,
     per_client: Some(48 << 10),
     keeps_revisions: false,
+    reaches_absent_nodes: false,
     gauge: MemoryGauge::boxed,
 };
 
@@ -35,7 +37,10 @@ impl Gauge for MemoryGauge {
         };
         let info = connection.text(&["INFO"])?;
         self.connection = Some(connection);
-        parse(&info).ok_or_else(|| refused(node, "it does not report its memory and a limit"))
+        parse(&info).ok_or_else(|| {
+            let message = format!("{} does not report its memory and a limit", node.name);
+            unsupported(message, "give it a `maxmemory`")
+        })
     }
 }
 

@@ -21,7 +21,7 @@ use redis_protocol::redis_keyslot;
 use super::connection::{Connection, field, has_flag, replication_id};
 use super::replication::ReplicaLine;
 use super::server::Server;
-use crate::engine::adapter::{Access, Endpoint, error, locked, unproven};
+use crate::engine::adapter::{Access, Endpoint, error, is_absence, unproven, with_hint};
 
 pub const SLOTS: u16 = 16_384;
 
@@ -35,6 +35,9 @@ pub struct SlotMap {
     pub is_ok: bool,
     /// The number of nodes that should hold a key. `None` if the user may not see the other nodes.
     pub replicas: Option<usize>,
+    /// True if `members` has the nodes that are down too. Outside cluster mode, a primary forgets
+    /// a replica as soon as their link breaks.
+    pub lists_all: bool,
     /// The slots being migrated key by key, each with its destination.
     pub migrating: BTreeMap<u16, Endpoint>,
 }
@@ -70,10 +73,10 @@ impl SlotMap {
         let Some(replicas) = map.replicas else { return Ok(map) };
         access.replicas.fetch_max(replicas, Ordering::Relaxed);
         // If the user has connected to a replica, say that requests go elsewhere.
-        if contact.is_named {
-            let notice = if is_replica { Some(map.redirect_notice(&contact)) } else { None };
-            *locked(&access.redirect_notice) = notice;
+        if contact.is_named && is_replica {
+            access.notify(map.redirect_notice(&contact));
         }
+        access.add_members(&map.members);
         Ok(map)
     }
 
@@ -103,7 +106,14 @@ impl SlotMap {
         let replicas = Some(nodes.len());
         let all_slots = 0..=SLOTS - 1;
         let shards = vec![Shard { slots: vec![all_slots], nodes: nodes.clone(), epoch: 0 }];
-        SlotMap { members: nodes, shards, is_ok: true, replicas, migrating: BTreeMap::new() }
+        SlotMap {
+            members: nodes,
+            shards,
+            is_ok: true,
+            replicas,
+            lists_all: false,
+            migrating: BTreeMap::new(),
+        }
     }
 
     /// Builds the map from the `INFO` of a primary that is not in cluster mode.
@@ -125,11 +135,17 @@ impl SlotMap {
     fn from_replica(info: &str, replica: &Endpoint, access: &Access) -> Result<SlotMap, Error> {
         let is_link_up = field(info, "master_link_status") == Some("up");
         let primary = primary_endpoint(info, replica, access);
+        let replica = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
         let mut connection = match Connection::open(&primary, access) {
             Ok(connection) => connection,
             // A replica learns its primary's replication id only when they synchronize.
             Err(failure) if failure.code() == ErrorCode::NodeState && !is_link_up => {
-                return Err(not_synchronized(replica));
+                return Err(not_synchronized(&replica));
+            }
+            // The replica's own copy can still be read.
+            Err(failure) if matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout) => {
+                let nodes = vec![primary, replica];
+                return Ok(SlotMap { is_ok: false, ..SlotMap::from_shard(nodes) });
             }
             Err(failure) => return Err(failure),
         };
@@ -140,7 +156,6 @@ impl SlotMap {
 
         // Replace the primary's entry for this replica with the endpoint that reached it.
         let mut nodes = SlotMap::from_primary(&primary_info, &primary).members;
-        let replica = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
         let port = field(info, "tcp_port").unwrap_or("");
         if let Some(entry) = find_replica(&mut nodes[1..], &replica.address, port) {
             *entry = Endpoint { name: entry.name.clone(), ..replica };
@@ -187,7 +202,7 @@ impl SlotMap {
 
         let replicas = Some(replica_count(&shards, &lines));
         let members = lines.iter().map(|line| line.endpoint.clone()).collect();
-        SlotMap { members, shards, is_ok: false, replicas, migrating }
+        SlotMap { members, shards, is_ok: false, replicas, lists_all: true, migrating }
     }
 
     /// Returns the notice that requests bypass `replica`, which the user has connected to.
@@ -196,7 +211,9 @@ impl SlotMap {
             [shard] => format!("its primary {}", shard.primary().name),
             _ => "the primaries of its cluster".to_owned(),
         };
-        format!("{} is a replica, so writes and reads go to {primaries}", replica.address)
+        let notice =
+            format!("{} is a replica, so writes and reads go to {primaries}", replica.address);
+        if self.is_ok { notice } else { format!("{notice}; {}", read_via(replica)) }
     }
 
     /// Returns `node` with its current id. Replication ids can change, for example on restart.
@@ -240,6 +257,23 @@ impl Shard {
 
     pub fn primary(&self) -> &Endpoint {
         &self.nodes[0]
+    }
+
+    /// The primary may know the replica of the URL by another name.
+    pub fn has(&self, node: &Endpoint) -> bool {
+        self.nodes.iter().any(|own| {
+            own.name == node.name || own.is_named && node.is_named && own.address == node.address
+        })
+    }
+
+    /// Adds to the error of a read that the URL names a replica, if the primary is absent.
+    pub fn explain(&self, error: Error) -> Error {
+        match self.nodes[1..].iter().find(|node| node.is_named) {
+            Some(replica) if is_absence(&error) && !self.primary().is_named => {
+                with_hint(&error, format!("the URL names a replica; {}", read_via(replica)))
+            }
+            _ => error,
+        }
     }
 
     pub fn names(&self) -> Vec<String> {
@@ -368,6 +402,11 @@ fn find_replica<'a>(
     let mut with_port = replicas.iter_mut().filter(|node| node.address.ends_with(&suffix));
     let first = with_port.next();
     if with_port.next().is_none() { first } else { None }
+}
+
+/// Says how to get by without the primary of `replica`.
+fn read_via(replica: &Endpoint) -> String {
+    format!("`get` and `dump` read the replica's own copy with `--via {}`", replica.name)
 }
 
 fn not_synchronized(replica: &Endpoint) -> Error {

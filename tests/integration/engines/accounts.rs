@@ -16,7 +16,10 @@ fn redis_user_needs_no_info() {
     let (server, _replica) = replicated("");
     server.cli("ACL SETUSER app on >sesame ~* +@all -@dangerous");
     let levels = "put b 1 --consistency all; put b 1 --consistency quorum; put c 1 --consistency 2";
-    assert_eq!(server.run_as("app:sesame", "fill 3").codes(), ["KV-E124"]);
+    let refused = server.run_as("app:sesame", "fill 3");
+    assert_eq!(refused.codes(), ["KV-E124"]);
+    refused.assert_advises("; grant the user `+info`; or start kvsim with `--room");
+    refused.assert_advises("kvsim is blind, and the store may evict keys");
     let run_with_room = |login: &str, commands: &str| {
         let url = server.url.replace("://", &format!("://{login}@"));
         Run::with(&["--connect", &url, "--timeout", PATIENT, "--room", "1MB"], commands)
@@ -64,14 +67,7 @@ fn cluster_user_reaches_the_nodes_that_it_may_see() {
 fn etcd_user_needs_only_its_prefix() {
     let server = Server::etcd("etcd", "http", "--bcrypt-cost 4");
     // From `app/` to `app0`.
-    let range = json!({ "permType": "READWRITE", "key": "YXBwLw==", "range_end": "YXBwMA==" });
-    server.post("auth/role/add", &json!({ "name": "app" }));
-    server.post("auth/role/grant", &json!({ "name": "app", "perm": range }));
-    for user in ["root", "app"] {
-        server.post("auth/user/add", &json!({ "name": user, "password": "sesame" }));
-        server.post("auth/user/grant", &json!({ "user": user, "role": user }));
-    }
-    server.post("auth/enable", &json!({}));
+    enable_auth(&server, "YXBwLw==", "YXBwMA==");
 
     fs::write(server.folder.path().join("a.tsv"), "app/b\t2\nother\t3\n").unwrap();
     assert_eq!(server.run_as("app:sesame", "load a.tsv").codes(), ["KV-E122"]);
@@ -83,6 +79,19 @@ fn etcd_user_needs_only_its_prefix() {
         [server.run("nodes").codes(), server.run_as("app:wrong", "nodes").codes()],
         [["KV-E122"]; 2]
     );
+}
+
+/// Gives etcd the users `root` and `app` with the password `sesame`. `app` may use a range of keys,
+/// which is given in Base64.
+pub(super) fn enable_auth(server: &Server, key: &str, range_end: &str) {
+    let range = json!({ "permType": "READWRITE", "key": key, "range_end": range_end });
+    server.post("auth/role/add", &json!({ "name": "app" }));
+    server.post("auth/role/grant", &json!({ "name": "app", "perm": range }));
+    for user in ["root", "app"] {
+        server.post("auth/user/add", &json!({ "name": user, "password": "sesame" }));
+        server.post("auth/user/grant", &json!({ "user": user, "role": user }));
+    }
+    server.post("auth/enable", &json!({}));
 }
 
 #[test]

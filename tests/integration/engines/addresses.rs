@@ -3,14 +3,13 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
 use serde_json::json;
 
 use super::connect::{Server, eventually};
-use super::{PATIENT, Run};
-use crate::cli::{kvsim, parsed, text};
+use super::{PATIENT, Prompt, Run};
+use crate::cli::{kvsim, text};
 use crate::processes::world::free_port;
 
 #[test]
@@ -19,10 +18,8 @@ fn etcd_sends_no_key_to_another_cluster() {
     let other = Server::etcd("etcd", "http", "");
     other.run("put a theirs");
     let ports = [free_port(), free_port(), free_port()];
-    let members = etcd_cluster(
-        ports,
-        [other.port().parse().unwrap(), other.port().parse().unwrap(), ports[2]],
-    );
+    let advertised = [other.port().parse().unwrap(), other.port().parse().unwrap(), ports[2]];
+    let members = etcd_cluster_at(ports, advertised, "");
 
     let run = members[1].run("put a 1; del a --via m0; get a --via m2; put a 2; nodes");
     assert_eq!((run.codes(), run.field("get", "value")), (vec!["KV-E136"], vec![json!("1")]));
@@ -44,7 +41,7 @@ fn etcd_sends_no_key_to_another_cluster() {
 fn etcd_with_the_same_ids_is_another_cluster() {
     let twin = TcpListener::bind("127.0.0.1:0").unwrap();
     let ports = [free_port(), free_port()];
-    let members = etcd_cluster(ports, [ports[0], twin.local_addr().unwrap().port()]);
+    let members = etcd_cluster_at(ports, [ports[0], twin.local_addr().unwrap().port()], "");
     let header = members[1].post("kv/txn", &json!({}))["header"].take();
 
     // Two such clusters cannot listen on one machine, so a stand-in answers every request with the
@@ -66,10 +63,26 @@ fn etcd_with_the_same_ids_is_another_cluster() {
     });
     assert_eq!(members[0].run("del a --via m1").codes(), ["KV-E136"]);
     assert!(!requests.lock().unwrap().concat().contains("deleterange"));
+
+    // A full cluster grants no lease for the proof. The twin has not seen its last write.
+    members[0].run("put a 1");
+    members[0].post("maintenance/alarm", &json!({ "action": "ACTIVATE", "alarm": "NOSPACE" }));
+    assert_eq!(members[0].run("get a --via m1").codes(), ["KV-E136"]);
+    assert!(!requests.lock().unwrap().concat().contains("range"));
+}
+
+/// Starts the members `m0`, `m1` and so on, each with `flags`.
+pub(super) fn etcd_cluster<const N: usize>(flags: &str) -> [Server; N] {
+    let ports = [(); N].map(|()| free_port());
+    etcd_cluster_at(ports, ports, flags)
 }
 
 /// Starts members that listen for clients on `ports`, and tell them the `advertised` ones.
-fn etcd_cluster<const N: usize>(ports: [u16; N], advertised: [u16; N]) -> [Server; N] {
+pub(super) fn etcd_cluster_at<const N: usize>(
+    ports: [u16; N],
+    advertised: [u16; N],
+    flags: &str,
+) -> [Server; N] {
     let peers = ports.map(|_| format!("http://127.0.0.1:{}", free_port()));
     let all = peers
         .iter()
@@ -87,7 +100,11 @@ fn etcd_cluster<const N: usize>(ports: [u16; N], advertised: [u16; N]) -> [Serve
             "--listen-peer-urls {0} --initial-advertise-peer-urls {0} --initial-cluster {all}",
             peers[nth]
         );
-        Server::start_at(ports[nth], "etcd", &format!("etcd --name m{nth} {clients} {peers}"))
+        Server::start_at(
+            ports[nth],
+            "etcd",
+            &format!("etcd --name m{nth} {clients} {peers} {flags}"),
+        )
     });
     // A member serves once it has published its address.
     for member in &members {
@@ -192,33 +209,15 @@ fn addresses_of_replication_are_proven() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn level_does_not_shrink_with_a_dead_replica() {
     let (primary, replica) = replicated("");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    // The dead replica cannot tell its room.
-    command.args([
-        "--connect",
-        &primary.url,
-        "--format",
-        "json",
-        "--timeout",
-        PATIENT,
-        "--room",
-        "1MB",
-    ]);
-    let mut session =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    let mut answers =
-        BufReader::new(session.stdout.take().unwrap()).lines().map(|line| parsed(&line.unwrap()));
-    writeln!(session.stdin.as_ref().unwrap(), "nodes").unwrap();
-    answers.next();
+    let mut prompt = Prompt::open(&primary.url, &[]);
     drop(replica);
     assert!(eventually(|| primary.cli("INFO").contains("connected_slaves:0")));
 
     // These clients have never seen the replica themselves.
-    let commands =
-        "clients 2 --for 200ms --mix 0/100 --consistency quorum\nput a 1 --consistency all\ncheck";
-    writeln!(session.stdin.take().unwrap(), "{commands}").unwrap();
-    let answers: Vec<_> = answers.collect();
-    session.wait().unwrap();
+    prompt.ask(
+        "clients 2 --for 200ms --mix 0/100 --consistency quorum\nput a 1 --consistency all\ncheck",
+    );
+    let answers = prompt.close();
     let writes =
         &answers.iter().rfind(|answer| answer["command"] == "clients").unwrap()["operations"];
     assert!(writes.as_array().unwrap().iter().all(|operation| operation["ok"] == 0), "{answers:?}");
@@ -244,7 +243,7 @@ fn sentinel_is_refused() {
 }
 
 /// Returns the states that `nodes` has shown, sorted.
-fn states(run: &Run) -> Vec<&str> {
+pub(super) fn states(run: &Run) -> Vec<&str> {
     let nodes = run.last("nodes")["nodes"].as_array().unwrap();
     let mut states: Vec<_> = nodes.iter().map(|node| node["state"].as_str().unwrap()).collect();
     states.sort_unstable();

@@ -316,6 +316,13 @@ impl Server {
         )
     }
 
+    /// Returns true if the commands succeed, and all that they print, with their notes.
+    pub fn run_as_text(&self, commands: &str) -> (bool, String) {
+        let arguments = ["--connect", &self.url, "--timeout", PATIENT, "-c", commands];
+        let output = kvsim(self.folder.path()).args(arguments).output().unwrap();
+        (output.status.success(), text(&[output.stdout, output.stderr].concat()))
+    }
+
     pub fn address(&self) -> &str {
         self.url.rsplit('/').next().unwrap()
     }

@@ -56,7 +56,8 @@ fn redis_loads_in_pipelines() {
     let (primary, _replica) = replicated("");
     write_keys(&primary);
     assert_eq!(primary.run("load keys.tsv --consistency all").codes(), [""; 0]);
-    assert!(primary.cli("INFO commandstats").contains("cmdstat_wait:calls=2,"));
+    // One more tries the permission.
+    assert!(primary.cli("INFO commandstats").contains("cmdstat_wait:calls=3,"));
 }
 
 fn repeated_row_keeps_its_ttl(server: &Server) {

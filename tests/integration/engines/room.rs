@@ -1,11 +1,13 @@
 //! `--connect`: the load of a guest takes no room that the owner needs.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
 use serde_json::json;
 
+use super::accounts::enable_auth;
 use super::connect::Server;
 use super::{PATIENT, Run};
 use crate::cli::parsed;
@@ -120,6 +122,55 @@ fn full_store_is_called_full() {
     for server in [redis, Server::etcd("etcd", "http", "--quota-backend-bytes 1")] {
         assert_eq!(with_room(&server, "1GB", "put a 1; fill 1").codes(), ["KV-E124"; 2]);
     }
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn metrics_stand_in_for_the_status_of_etcd() {
+    let server = Server::etcd("etcd", "http", "--quota-backend-bytes 4000000 --bcrypt-cost 4");
+    enable_auth(&server, "AA==", "AA==");
+    let run = |denied: &'static [&str], flags: &[&str], commands: &str| {
+        let url = format!("etcd://app:sesame@{}", relay(&server, denied));
+        Run::with(&[&["--connect", &url, "--timeout", PATIENT], flags].concat(), commands)
+    };
+
+    let measured = run(&["status"], &["--room", "1GB"], "fill 5; nodes; stats; fill 20000");
+    measured.assert_advises("of 4.0 MB");
+    assert_eq!(measured.last("nodes")["nodes"][0]["role"], "leader");
+    assert!(measured.last("stats")["nodes"][0]["bytes"].is_u64());
+    assert_eq!(run(&["status"], &[], "fill 5; wait failover").codes(), [""; 0]);
+
+    let blind = run(&["status", "metrics"], &[], "fill 5");
+    blind.assert_advises("; log in as a user with the role `root`");
+    blind.assert_advises("kvsim is blind");
+}
+
+/// Returns the address of a relay to `etcd` that denies the paths with these endings, as some
+/// releases or a proxy do.
+fn relay(etcd: &Server, denied: &'static [&str]) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, target) = (listener.local_addr().unwrap(), etcd.address().to_owned());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut reader = BufReader::new(&stream);
+            let lines = reader.by_ref().lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else { continue };
+            let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+            let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+            reader.read_exact(&mut body).unwrap();
+
+            if denied.iter().any(|ending| path.ends_with(ending)) {
+                let reply = r#"{"code":7,"message":"etcdserver: permission denied"}"#;
+                write!(stream, "HTTP/1.1 403 -\r\nconnection: close\r\n\r\n{reply}").unwrap();
+            } else if let Ok(mut etcd) = TcpStream::connect(&target) {
+                write!(etcd, "{}\r\nconnection: close\r\n\r\n", head.join("\r\n")).unwrap();
+                etcd.write_all(&body).unwrap();
+                let _ = std::io::copy(&mut etcd, &mut stream);
+            }
+        }
+    });
+    address
 }
 
 fn with_room(server: &Server, size: &str, commands: &str) -> Run {

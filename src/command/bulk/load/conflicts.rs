@@ -110,7 +110,8 @@ fn read_chunk(
 
     let keys: Vec<Vec<u8>> = chunk.iter().map(|pair| pair.key.clone()).collect();
     let mut done = 0;
-    let result = reader.read(backend, &keys, |read| {
+    let result = reader.read(backend, &keys, |_, read| {
+        let read = read?;
         compare(&chunk[done], read.value.map(|value| (value, read.ttl.is_some())));
         done += 1;
         Ok(())

@@ -1,24 +1,30 @@
 use super::*;
+use crate::engine::adapter::{denied, unreachable};
 
 const MB: u64 = 1_000_000;
 const CACHE: Footprint = Footprint {
     per_key: 100,
     per_client: Some(MB),
     keeps_revisions: false,
+    reaches_absent_nodes: false,
     gauge: |_| unreachable!(),
 };
-const REVISIONS: Footprint = Footprint { per_client: None, keeps_revisions: true, ..CACHE };
+const REVISIONS: Footprint =
+    Footprint { per_client: None, keeps_revisions: true, reaches_absent_nodes: true, ..CACHE };
 
 /// Returns the report of a node with a limit of 100 MB.
 fn using(megabytes: u64) -> Space {
     Space { used: megabytes * MB, limit: 100 * MB, rehash_bytes: 0, evictions: 7, has_alarm: false }
 }
 
+fn down() -> Error {
+    unreachable(&Endpoint::named("n", "n"), "connection refused")
+}
+
+/// A node without a space is down.
 fn admit(account: &mut Account, spaces: &[Option<Space>], demand: Demand) -> Result<(), Error> {
-    let measured = spaces
-        .iter()
-        .enumerate()
-        .map(|(nth, space)| (format!("n{nth}"), space.ok_or(Error::NoNodes)));
+    let measured =
+        spaces.iter().enumerate().map(|(nth, space)| (format!("n{nth}"), space.ok_or_else(down)));
     account.admit(measured.collect(), demand)
 }
 
@@ -71,15 +77,51 @@ fn connections_take_room() {
 }
 
 #[test]
-fn unmeasured_node_needs_the_flag() {
-    let spaces = [Some(using(0)), None];
-    let refused = admit(&mut Account::new(&CACHE, None), &spaces, Demand::default()).unwrap_err();
-    assert!(refused.to_string().contains("--room 10MB"), "{refused}");
-    assert_eq!(admitted(&CACHE, Some(MB), &spaces).left, MB);
+fn opaque_node_needs_the_flag() {
+    let opaque = || Err(denied(&Endpoint::named("n", "n"), "no INFO"));
+    let admit = |granted| {
+        Account::new(&CACHE, granted).admit(vec![("n".to_owned(), opaque())], Demand::default())
+    };
+    let hint = admit(None).unwrap_err().diagnostic().hint.unwrap();
+    assert!(hint.starts_with("set `KVSIM_PASSWORD`") && hint.ends_with(BLIND), "{hint}");
+    admit(Some(MB)).unwrap();
 
-    // A node that has gone down since is no reason to refuse.
-    let mut account = admitted(&CACHE, None, &[Some(using(0)); 2]);
-    admit(&mut account, &spaces, Demand::default()).unwrap();
+    let joins = |granted| admitted(&CACHE, granted, &[Some(using(0))]).add_node("n", opaque());
+    assert_eq!([joins(None).is_ok(), joins(Some(MB)).is_ok()], [false, true]);
+}
+
+#[test]
+fn absent_node_counts_only_if_writes_reach_it() {
+    let left = |footprint, granted| admitted(footprint, granted, &[Some(using(0)), None]).left / MB;
+    assert_eq!([left(&CACHE, None), left(&REVISIONS, None)], [10, 1]);
+    assert_eq!(left(&REVISIONS, Some(30 * MB)), 30);
+}
+
+#[test]
+fn node_that_has_gone_down_will_catch_up_unless_it_is_removed() {
+    let large = |used| Some(Space { limit: 1_000 * MB, ..using(used) });
+    let mut account = admitted(&REVISIONS, Some(100 * MB), &[large(0), Some(using(0))]);
+
+    admit(&mut account, &[large(80), None], Demand::default()).unwrap();
+    assert_eq!(account.left / MB, 10);
+
+    admit(&mut account, &[large(80)], Demand::default()).unwrap();
+    assert_eq!(account.left / MB, 100);
+}
+
+#[test]
+fn late_node_must_have_room_for_what_is_written() {
+    let joins = |measured| {
+        let mut account = admitted(&CACHE, None, &[Some(using(0))]);
+        account.charge(b"a", Some(MB as usize)).unwrap();
+        let result = account.add_node("new", measured);
+        assert_eq!(result.is_ok(), account.is_cleared("new"));
+        (result.is_ok(), account.charge(b"a", None).is_ok(), account.left / MB)
+    };
+    assert_eq!(joins(Ok(using(0))), (true, true, 7));
+    assert_eq!(joins(Ok(using(45))), (true, true, 2));
+    assert_eq!(joins(Ok(using(49))), (false, false, 0));
+    assert_eq!(joins(Err(down())), (false, true, 7));
 }
 
 #[test]

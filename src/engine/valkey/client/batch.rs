@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use kvsim_sim::api::Error;
 
-use super::{ValkeyClient, bulk, command, is_expected, ttl_of, was_idle};
-use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request, unconfirmed};
-use crate::engine::valkey::connection::{Connection, Reply, UNEXPECTED};
+use super::{ValkeyClient, bulk, command, is_expected, ttls, was_idle};
+use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request, unexplained};
+use crate::engine::valkey::connection::{
+    Connection, MAX_VALUE_BYTES, Reply, UNEXPECTED, too_large,
+};
 use crate::engine::valkey::rejection::Rejection;
 use crate::engine::valkey::replication;
 
@@ -28,8 +30,13 @@ struct Pipeline {
 /// Implements [`Client::call_batch`](crate::engine::adapter::Client::call_batch).
 pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let mut results: BatchResults = requests.iter().map(|_| None).collect();
+    let Some(first) = requests.first() else { return results };
+    client.drop_weak_map(first);
     // On error, fall back to single requests, which report it or recover.
     let Ok(pipelines) = pipelines(client, requests) else { return results };
+    if pipelines.iter().any(|pipeline| first.clear(&pipeline.node).is_err()) {
+        return results;
+    }
     // If a put that must not overwrite would find a value, send nothing: `load` must stop there.
     if !pipelines.iter().all(|pipeline| are_absent(client, pipeline, requests)) {
         return results;
@@ -39,7 +46,7 @@ pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let is_write = requests.iter().any(Request::is_write);
     for pipeline in &pipelines {
         let outcome = client.with_connection(&pipeline.node, |connection| {
-            connection.set_cache_mode(requests[0].cache)?;
+            connection.set_cache_mode(first.cache)?;
             if is_write {
                 write(connection, &access, pipeline, requests, &mut results)
             } else {
@@ -102,6 +109,7 @@ fn write(
     let commands = pipeline.indices.iter().map(|index| command(&requests[*index]));
     let commands = commands.collect::<Result<Vec<_>, _>>()?;
     let needed = pipeline.routed.needed;
+    replication::check_can_wait(connection, needed)?;
     let mut replies = Vec::new();
     let needs_replicas = needed > 1;
     let mut outcome = connection.pipeline(&commands, true, &mut replies);
@@ -119,7 +127,7 @@ fn write(
             // The reply is missing, or the replicas did not confirm the write.
             (reply, Err(error)) if reply.is_none() || needs_replicas => Some(Err(error.clone())),
             (Some(reply), _) if !is_expected(&requests[index], reply) => {
-                Some(Err(unconfirmed(&connection.node, UNEXPECTED, true)))
+                Some(Err(unexplained(&connection.node, UNEXPECTED, true)))
             }
             (reply, _) => {
                 // Success. For a key that existed, `SET NX` returns null and `DEL` returns 1.
@@ -141,28 +149,19 @@ fn read(
     requests: &[Request],
     results: &mut BatchResults,
 ) -> Result<(), Error> {
-    for group in group_by_size(connection, &pipeline.indices, requests)? {
-        // Each key needs its own transaction, because a transaction cannot span slots.
-        let mut commands: Vec<Vec<&[u8]>> = Vec::new();
-        for &index in &group {
-            let key = requests[index].key.bytes();
-            commands.push(vec![b"MULTI"]);
-            commands.push(vec![b"GET", key]);
-            commands.push(vec![b"PTTL", key]);
-            commands.push(vec![b"EXEC"]);
-        }
-        let mut replies = Vec::new();
-        connection.pipeline(&commands, false, &mut replies)?;
-
-        // Each key has four replies. The last, that of `EXEC`, holds the value and the TTL.
-        for (index, replies) in group.into_iter().zip(replies.chunks(4)) {
-            if let [_, _, _, Reply::Array(executed)] = replies
-                && let [value, Reply::Integer(milliseconds)] = &executed[..]
-                && matches!(value, Reply::BulkString(_) | Reply::Null)
-            {
+    // In a cluster, a replica serves reads only after READONLY. Any other server's error for it is
+    // ignored.
+    let may_read_replica = requests[0].via.is_some();
+    if may_read_replica {
+        connection.send(&["READONLY"], false)?;
+    }
+    for group in group_by_size(connection, &pipeline.indices, requests, results)? {
+        let keys: Vec<_> = group.iter().map(|index| requests[*index].key.bytes()).collect();
+        for (index, timed) in group.into_iter().zip(ttls::read(connection, &keys)?) {
+            if let Some((value @ (Reply::BulkString(_) | Reply::Null), ttl)) = timed {
                 let answer = Answer {
-                    value: bulk(value).map(Into::into),
-                    ttl: ttl_of(*milliseconds),
+                    value: bulk(&value).map(Into::into),
+                    ttl,
                     acks: vec![connection.node.name.clone()],
                     ..pipeline.routed.clone()
                 };
@@ -171,15 +170,19 @@ fn read(
             }
         }
     }
+    if may_read_replica {
+        connection.send(&["READWRITE"], false)?;
+    }
     Ok(())
 }
 
 /// Splits gets into groups of one value or at most [`MAX_READ_BYTES`]. Leaves out the keys whose
-/// size the node does not report.
+/// size the node does not report, and gives those with too large a value their `results`.
 fn group_by_size(
     connection: &mut Connection,
     indices: &[usize],
     requests: &[Request],
+    results: &mut BatchResults,
 ) -> Result<Vec<Vec<usize>>, Error> {
     let commands: Vec<_> =
         indices.iter().map(|index| [b"STRLEN", requests[*index].key.bytes()]).collect();
@@ -192,6 +195,10 @@ fn group_by_size(
     for (&index, reply) in indices.iter().zip(replies) {
         let Reply::Integer(size) = reply else { continue };
         let size = size.unsigned_abs();
+        if size > MAX_VALUE_BYTES as u64 {
+            results[index] = Some(Err(too_large()));
+            continue;
+        }
         match groups.last_mut() {
             Some(group) if size <= free => group.push(index),
             _ => {
