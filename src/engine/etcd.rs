@@ -27,6 +27,7 @@ use std::sync::atomic::Ordering;
 
 use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Step};
 use self::gateway::Gateway;
+pub use self::gateway::LIST_HTTP_PORTS;
 use self::reply::{Body, Ignored, KeyResult, Lease, Member, MemberList, Reply, version_of};
 pub use self::room::FOOTPRINT;
 use self::snapshot::Snapshot;

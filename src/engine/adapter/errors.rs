@@ -111,11 +111,14 @@ pub fn describe(failure: &io::Error) -> String {
         // On Unix, the timeout of a socket is reported as `WouldBlock`.
         ErrorKind::TimedOut | ErrorKind::WouldBlock => TIMED_OUT.to_owned(),
         ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
-            "the connection was closed".to_owned()
-        }
+        _ if is_closed(failure) => "the connection was closed".to_owned(),
         _ => failure.to_string(),
     }
+}
+
+pub fn is_closed(failure: &io::Error) -> bool {
+    use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(failure.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }
 
 /// Returns the error for an HTTP request without a response.

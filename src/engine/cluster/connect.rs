@@ -16,11 +16,11 @@ use kvsim_sim::api::{Error, ErrorCode, KeyAction};
 use kvsim_sim::history::Ownership;
 
 use super::{EngineCluster, EngineSettings, new_history};
-use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, NodeView, Request, error, locked, with_hint};
 use crate::engine::live::{UndecidedPeers, parse_peer};
 use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
+use crate::engine::{EngineKind, EngineUrl, etcd};
 
 impl EngineCluster {
     /// Connects to a running cluster and discovers its nodes. `login` is the user and the password
@@ -181,6 +181,10 @@ fn with_advice(failure: Error, url: &EngineUrl) -> Error {
     }
 
     let mut hint = "check the URL, and that the server is running".to_owned();
+    // A port for gRPC may close the connection without a word.
+    if url.kind == EngineKind::Etcd && failure.code() == ErrorCode::Timeout {
+        hint += &format!("; {}", etcd::LIST_HTTP_PORTS);
+    }
     if url.uses_tls {
         hint += "; use the host that its certificate names, and set `SSL_CERT_FILE` to the CA \
              certificate";

@@ -13,7 +13,10 @@ use super::call::Call;
 use super::failure::{Cause, Failure};
 use super::metrics::Metrics;
 use super::reply::{Body, Ignored, Login, Reply};
-use crate::engine::adapter::{Access, Endpoint, PreferredNode, error, no_response, unproven};
+use crate::engine::adapter::{
+    Access, Endpoint, PreferredNode, error, is_closed, no_response, unproven, unreachable,
+    with_hint,
+};
 use crate::engine::live::{connecting, peer_config};
 use crate::users::Users;
 
@@ -117,6 +120,10 @@ impl Gateway {
         if !node.is_named {
             self.check_ids(node)?;
         }
+        self.unchecked_metrics(node)
+    }
+
+    fn unchecked_metrics(&self, node: &Endpoint) -> Result<Metrics, Error> {
         let is_write = false;
         let to_error = |failure| no_response(node, &failure, is_write);
         let response = self
@@ -135,7 +142,14 @@ impl Gateway {
 
     /// Fails unless the server at the address of `node` reports the ids that `node` has.
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
-        let reply = match self.exchange::<Ignored>(node, &Call::IDENTIFY, None)? {
+        if node.address == NO_ADDRESS {
+            let hint = "start that member, or remove it";
+            return Err(with_hint(&unreachable(node, "it has never started"), hint));
+        }
+        let reply = match self.identify(node)? {
+            Err(Failure { cause: Cause::Learner, .. }) if self.is_this_learner(node) => {
+                return Ok(());
+            }
             Err(Failure { cause: Cause::Learner, .. }) => self.send(node, &Call::Status {}, None),
             result => result.map_err(|failure| failure.into_error(node, &Call::IDENTIFY)),
         };
@@ -147,6 +161,26 @@ impl Gateway {
             // The server has other ids, or does not reveal them without a login.
             _ => Err(unproven(node)),
         }
+    }
+
+    /// Asks an advertised address for its ids. A port for gRPC may close the connection before its
+    /// greeting is read. So may a member that is dying, but only once.
+    fn identify(&self, node: &Endpoint) -> Result<Result<Reply<Ignored>, Failure>, Error> {
+        for _ in 0..2 {
+            match self.try_exchange(node, &Call::IDENTIFY, None) {
+                Err(ureq::Error::Io(failure)) if is_closed(&failure) => {}
+                result => return result.map_err(|failure| self.error(node, &failure, false)),
+            }
+        }
+        Err(self.no_http(node))
+    }
+
+    /// A learner's status may need a login. Its metrics lack the cluster's id, but its own id is
+    /// enough, because etcd derives that from the time at which it was added.
+    fn is_this_learner(&self, node: &Endpoint) -> bool {
+        let own_id = self.unchecked_metrics(node).ok().and_then(|metrics| metrics.member_id());
+        let ids = own_id.zip(node.id.as_ref());
+        ids.is_some_and(|(own, expected)| expected.starts_with(&format!("{own:x} ")))
     }
 
     fn send<T: Body>(
@@ -165,18 +199,31 @@ impl Gateway {
         call: &Call,
         token: Option<&str>,
     ) -> Result<Result<Reply<T>, Failure>, Error> {
-        let (path, is_write) = (call.path(), call.is_write());
-        let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
+        self.try_exchange(node, call, token)
+            .map_err(|failure| self.error(node, &failure, call.is_write()))
+    }
+
+    fn error(&self, node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Error {
+        match failure {
+            ureq::Error::Protocol(_) if !is_write => self.no_http(node),
+            _ => no_response(node, failure, is_write),
+        }
+    }
+
+    fn try_exchange<T: Body>(
+        &self,
+        node: &Endpoint,
+        call: &Call,
+        token: Option<&str>,
+    ) -> Result<Result<Reply<T>, Failure>, ureq::Error> {
+        let url = format!("{}{}/v3/{}", self.scheme(), node.address, call.path());
+        let mut request = self.agent.post(url);
         if let Some(token) = token {
             request = request.header("authorization", token);
         }
-        let to_error = |failure| match failure {
-            ureq::Error::Protocol(_) if !is_write => self.no_http(node),
-            _ => no_response(node, &failure, is_write),
-        };
         let body = serde_json::to_string(call).expect("a call has no map, so it always serializes");
-        let (head, mut body) = request.send(body).map_err(to_error)?.into_parts();
-        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(to_error)?;
+        let (head, mut body) = request.send(body)?.into_parts();
+        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
 
         if head.status.is_success()
             && let Some(reply) = Reply::parse(&bytes, call)
@@ -204,7 +251,9 @@ fn no_login(node: &Endpoint) -> Error {
     error(ErrorCode::NoQuorum, message, "bring the members back")
 }
 
-const LIST_HTTP_PORTS: &str = "if etcd runs with `--listen-client-http-urls`, list that port of \
+/// The address of a member that has advertised none yet.
+pub const NO_ADDRESS: &str = "?";
+pub const LIST_HTTP_PORTS: &str = "if etcd runs with `--listen-client-http-urls`, list that port of \
                                each member, as in `--connect etcd://HOST:PORT,HOST:PORT`";
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;

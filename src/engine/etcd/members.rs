@@ -7,6 +7,8 @@ use kvsim_sim::api::{Error, ErrorCode, Role};
 
 use super::EtcdClient;
 use super::call::{Bytes, Call, Range};
+use super::gateway::NO_ADDRESS;
+use super::metrics::Metrics;
 use super::reply::{Header, Ignored, KeyResult, Lease, Member, MemberList, Status};
 use crate::engine::adapter::{Endpoint, NodeView, one_group, unproven, with_hint};
 
@@ -42,9 +44,15 @@ impl EtcdClient {
             Some(reply) => (reply.header, Some::<Status>(reply.body)),
             // Any user may send an empty transaction, which distinguishes a missing permission from
             // a wrong password.
-            None => (self.gateway.post::<Ignored>(node, &Call::IDENTIFY)?.header, None),
+            None => match self.gateway.post::<Ignored>(node, &Call::IDENTIFY) {
+                Ok(reply) => (reply.header, None),
+                Err(error) => (self.header_of_learner(node).ok_or(error)?, None),
+            },
         };
-        let is_learner = status.as_ref().is_some_and(|status| status.is_learner);
+        let is_learner = match &status {
+            Some(status) => status.is_learner,
+            None => self.gateway.metrics(node).is_ok_and(|metrics| metrics.is_learner()),
+        };
         // A learner lists no members, so another one is asked in its place.
         let via = if is_learner && self.gateway.access.has_members() { None } else { Some(node) };
         let listed = self.list_members(via)?.map(|listing| listing.members).unwrap_or_default();
@@ -93,6 +101,13 @@ impl EtcdClient {
         })
     }
 
+    /// A learner answers no transaction, but its metrics have its id.
+    fn header_of_learner(&mut self, node: &Endpoint) -> Option<Header> {
+        let metrics = self.gateway.metrics(node).ok().filter(Metrics::is_learner)?;
+        let header = self.post_via::<Ignored>(None, &Call::IDENTIFY).ok()?.header;
+        Some(Header { member_id: metrics.member_id()?, ..header })
+    }
+
     /// Makes up a status from the metrics of `node`, whose replies have `header`. A follower's
     /// metrics do not name its leader, so those of the other members are read too.
     fn status_in_metrics(
@@ -130,7 +145,8 @@ impl EtcdClient {
                 return self.prove_by_revision(node);
             }
             Err(error) => {
-                let context = format!("cannot prove that {} is a member", node.name);
+                let context =
+                    format!("the proof that {} is a member needs a majority with space", node.name);
                 let error = Error::External(error.diagnostic().context(context));
                 return Err(with_hint(&error, "list its address in the URL, which needs no proof"));
             }
@@ -159,23 +175,22 @@ impl EtcdClient {
     }
 }
 
-/// Returns the `listed` members that have started, with an address under `scheme` if they have one.
-/// Always includes `contact`, whose reply had `header`.
+/// Returns the `listed` members, with an address under `scheme` if they have one. Always includes
+/// `contact`, whose reply had `header`.
 fn endpoints(listed: &[Member], contact: &Endpoint, header: Header, scheme: &str) -> Vec<Endpoint> {
     let contact = Endpoint { id: Some(header.qualified_id(header.member_id)), ..contact.clone() };
     let mut members = Vec::new();
     for member in listed {
-        let Some(name) = member.name.clone() else { continue };
+        let name = member.name.clone().unwrap_or_else(|| format!("{:x}", member.id));
         if member.id == header.member_id {
             members.push(Endpoint { name, ..contact.clone() });
             continue;
         }
         // A member that kvsim cannot talk to still has a quota, so it must be listed.
         let url = member.client_urls.iter().min_by_key(|url| !url.starts_with(scheme));
-        if let Some((_, address)) = url.and_then(|url| url.split_once("://")) {
-            let id = Some(header.qualified_id(member.id));
-            members.push(Endpoint { name, address: address.to_owned(), id, is_named: false });
-        }
+        let address = url.and_then(|url| url.split_once("://")).map_or(NO_ADDRESS, |url| url.1);
+        let id = Some(header.qualified_id(member.id));
+        members.push(Endpoint { name, address: address.to_owned(), id, is_named: false });
     }
     if members.iter().all(|member| member.id != contact.id) {
         members.push(contact);

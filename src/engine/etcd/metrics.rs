@@ -25,9 +25,20 @@ impl Metrics {
         self.number("etcd_server_has_leader") == Some(1)
     }
 
+    pub fn is_learner(&self) -> bool {
+        self.number("etcd_server_is_learner") == Some(1)
+    }
+
+    pub fn member_id(&self) -> Option<u64> {
+        u64::from_str_radix(self.label("etcd_server_id", "server_id")?, 16).ok()
+    }
+
     pub fn version(&self) -> Option<String> {
-        let (version, _) = self.after("etcd_server_version{server_version=\"")?.split_once('"')?;
-        Some(version.to_owned())
+        self.label("etcd_server_version", "server_version").map(str::to_owned)
+    }
+
+    fn label(&self, name: &str, label: &str) -> Option<&str> {
+        self.after(&format!("{name}{{{label}=\""))?.split('"').next()
     }
 
     /// A negative number counts as 0.

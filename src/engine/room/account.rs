@@ -101,11 +101,10 @@ impl Account {
         // The session may use the rest of its quota, but must not fill a node beyond the ceiling.
         self.left = self.quota().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
         if needed > self.left {
-            let message = format!(
-                "this needs about {} of space, but kvsim may use only {}",
-                size(needed),
-                size(self.left)
-            );
+            let left =
+                if self.left > 0 { format!("only {}", size(self.left)) } else { "none".into() };
+            let message =
+                format!("this needs about {} of space, but kvsim may use {left}", size(needed));
             return Err(Error::External(self.refusal(message, needed).unchanged()));
         }
 

@@ -31,7 +31,7 @@ use super::server::Server;
 use super::slots::SlotMap;
 use crate::engine::adapter::{
     Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, Scan, error,
-    no_transactions, unavailable, unexplained, unsupported,
+    no_transactions, unavailable, unexplained, unsupported, with_hint,
 };
 
 pub struct ValkeyClient {
@@ -400,9 +400,9 @@ fn attempt(
     // With `via`, a get may go to a replica, which in a cluster serves it only after READONLY. A
     // standalone server replies to READONLY with an error, which is ignored.
     let may_read_replica = request.via.is_some() && !request.is_write();
-    if may_read_replica {
-        connection.send(&["READONLY"], false)?;
-    }
+    let lacks_readonly = may_read_replica
+        && matches!(connection.send(&["READONLY"], false)?,
+            Reply::Error(why) if Rejection::parse(&why).is_forbidden());
     if is_asking {
         connection.ask(&["ASKING"])?;
     }
@@ -420,6 +420,17 @@ fn attempt(
         Reply::Error(why) => {
             return match Rejection::parse(why) {
                 Rejection::NotANumber => Err(Error::unchanged(request.key, Unchanged::NotANumber)),
+                // The user has asked for this copy, and must not get the primary's.
+                Rejection::Redirected
+                    if lacks_readonly && Server::ask(connection)?.is_replica == Some(true) =>
+                {
+                    Err(connection.forbidden("READONLY"))
+                }
+                Rejection::ClusterDown if may_read_replica => Err(with_hint(
+                    &connection.refusal(why),
+                    "bring the nodes back; until then, a node serves reads only with \
+                     `cluster-allow-reads-when-down yes`",
+                )),
                 Rejection::Redirected => redirection(connection, access, request),
                 _ => Err(connection.refusal(why)),
             };

@@ -215,13 +215,18 @@ impl Connection {
         let node = &self.node;
         let is_indeterminate = false;
         match Rejection::parse(why) {
-            Rejection::NotLoggedIn | Rejection::NotPermitted => denied(node, why),
+            Rejection::NotLoggedIn => denied(node, why),
+            Rejection::NotPermitted => with_hint(
+                &denied(node, why),
+                "grant the user that, or log in as another with `KVSIM_USER` and `KVSIM_PASSWORD`",
+            ),
             Rejection::ReadOnly => with_hint(&refused(node, why), "send writes to its primary"),
             Rejection::WrongType => with_hint(
                 &refused(node, why),
                 "the key holds a list, a hash or the like, so use the store's own client",
             ),
-            Rejection::MissesNodes => unavailable(node, why),
+            Rejection::ClusterDown | Rejection::TooFewReplicas => unavailable(node, why),
+            Rejection::PrimaryDown => with_hint(&refused(node, why), "bring its primary back"),
             Rejection::OutOfMemory => full(node, why, is_indeterminate),
             Rejection::TooManyClients => with_hint(
                 &full(node, why, is_indeterminate),

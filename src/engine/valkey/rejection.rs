@@ -19,8 +19,11 @@ pub enum Rejection {
     TooManyClients,
     NotANumber,
     Overflow,
-    /// The server misses other nodes: a majority, its primary, or enough replicas.
-    MissesNodes,
+    /// The server misses a majority of the primaries, or some slots have none.
+    ClusterDown,
+    /// The server is a replica without a link to its primary, and serves no stale data.
+    PrimaryDown,
+    TooFewReplicas,
     /// Any other `ERR`.
     Generic,
     /// Any other code, such as `LOADING`.
@@ -43,7 +46,9 @@ impl Rejection {
             "READONLY" => Rejection::ReadOnly,
             "WRONGTYPE" => Rejection::WrongType,
             "OOM" => Rejection::OutOfMemory,
-            "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS" => Rejection::MissesNodes,
+            "CLUSTERDOWN" => Rejection::ClusterDown,
+            "MASTERDOWN" => Rejection::PrimaryDown,
+            "NOREPLICAS" => Rejection::TooFewReplicas,
             // A command within a script: in the words of Redis 7.2 and later, and of 7.0.
             "ERR" if text.starts_with("ACL failure in script") => Rejection::NotPermitted,
             "ERR" if text.starts_with("The user executing the script") => Rejection::NotPermitted,

@@ -213,7 +213,12 @@ impl SlotMap {
         };
         let notice =
             format!("{} is a replica, so writes and reads go to {primaries}", replica.address);
-        if self.is_ok { notice } else { format!("{notice}; {}", read_via(replica)) }
+        // A cluster that is down serves no reads, unless it is told to.
+        if self.is_ok || self.lists_all {
+            notice
+        } else {
+            format!("{notice}; {}", read_via(replica))
+        }
     }
 
     /// Returns `node` with its current id. Replication ids can change, for example on restart.

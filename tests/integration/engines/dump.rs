@@ -135,6 +135,23 @@ fn dump_evicts_no_keys() {
     assert_eq!(server.count(), 101);
 }
 
+/// Redis 7.0 keeps a copy of a whole reply.
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn large_value_takes_no_room_while_it_is_read() {
+    let server = Server::redis();
+    server.cli("SETRANGE large 10000000 end");
+    server.cli("EXPIRE large 3600");
+    fs::write(server.folder.path().join("b.tsv"), "large\tx\n").unwrap();
+    let run = server.run("dump a.tsv; load b.tsv");
+    assert_eq!((run.codes(), &run.last("dump")["ttls"]), (vec!["KV-E138"], &json!(1)));
+    assert!(!server.cli("INFO commandstats").contains("cmdstat_get:"));
+
+    server.cli("DEL large");
+    assert_eq!(server.run("load a.tsv").codes(), [""; 0]);
+    assert_eq!(server.cli("GETRANGE large 10000000 -1"), "end");
+}
+
 /// The node in the URL is not the donor, so its slot map does not show the migration.
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Prompt;
+use super::accounts::enable_auth;
 use super::addresses::{etcd_cluster, redis_cluster, replicated, states};
 use super::connect::{Server, eventually};
 use crate::processes::world::free_port;
@@ -107,6 +108,30 @@ fn etcd_member_counts_from_its_join_to_its_removal() {
     drop(new);
     assert_eq!(prompt.ask("fill 5000")["ok"], true);
     assert_eq!(names(&prompt.ask("nodes")), ["m0"]);
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_member_counts_before_it_has_started() {
+    let [old] = etcd_cluster("");
+    let peer = format!("http://127.0.0.1:{}", free_port());
+    old.post("cluster/member/add", &json!({ "peerURLs": [peer], "isLearner": true }));
+
+    let run = old.run("nodes; fill 100; fill 5000");
+    assert_eq!((run.codes(), states(&run)), (vec!["KV-E124"], vec!["no answer", "up"]));
+    run.assert_advises("it has never started");
+}
+
+/// Some releases tell a learner's ids only to root.
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn learner_is_measured_for_any_user() {
+    let [old] = etcd_cluster("--bcrypt-cost 4");
+    let _new = add_learner(&old, "");
+    enable_auth(&old, "AA==", "AA==");
+
+    let run = old.run_as("app:sesame", "fill 5000; nodes");
+    assert_eq!((run.codes(), states(&run)), (vec![], vec!["up", "up"]));
 }
 
 /// Returns a member that has started, and its id.

@@ -85,7 +85,7 @@ fn replica_is_read_without_its_primary() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn replica_in_cluster_mode_is_read_without_its_primary() {
     let buses = [free_port(), free_port()];
-    let flags = "--cluster-enabled yes --cluster-allow-reads-when-down yes \
+    let flags = "--cluster-enabled yes --cluster-node-timeout 2000 \
                  --repl-diskless-sync-delay 0";
     let [primary, replica] = buses.map(|bus| {
         Server::start("redis", &format!("redis-server --port PORT --cluster-port {bus} {flags}"))
@@ -95,7 +95,16 @@ fn replica_in_cluster_mode_is_read_without_its_primary() {
     let replicate = format!("CLUSTER REPLICATE {}", primary.cli("CLUSTER MYID"));
     assert!(eventually(|| replica.cli(&replicate) == "OK" && primary.cli("SET a 1") == "OK"));
     assert!(eventually(|| replica.cli("DBSIZE") == "1"));
+    let get = format!("get a --via {}", replica.address());
+    for node in [&primary, &replica] {
+        node.cli("ACL SETUSER app on nopass ~* +@read +info +cluster|nodes");
+    }
+    replica.run_as("app", &get).assert_advises("grant the user `+readonly`");
+
     drop(primary);
+    assert!(eventually(|| replica.cli("CLUSTER INFO").contains("cluster_state:fail")));
+    replica.run(&get).assert_advises("`cluster-allow-reads-when-down yes`");
+    replica.cli("CONFIG SET cluster-allow-reads-when-down yes");
     reads_own_copy(&replica);
 }
 

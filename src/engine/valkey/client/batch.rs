@@ -155,9 +155,17 @@ fn read(
     if may_read_replica {
         connection.send(&["READONLY"], false)?;
     }
-    for group in group_by_size(connection, &pipeline.indices, requests, results)? {
-        let keys: Vec<_> = group.iter().map(|index| requests[*index].key.bytes()).collect();
-        for (index, timed) in group.into_iter().zip(ttls::read(connection, &keys)?) {
+    for Group { indices, bytes } in group_by_size(connection, &pipeline.indices, requests)? {
+        let keys: Vec<_> = indices.iter().map(|index| requests[*index].key.bytes()).collect();
+        let values = if bytes > MAX_VALUE_BYTES {
+            results[indices[0]] = Some(Err(too_large()));
+            continue;
+        } else if bytes > ttls::PIECE_BYTES {
+            vec![ttls::read_large(connection, keys[0])?]
+        } else {
+            ttls::read(connection, &keys)?
+        };
+        for (index, timed) in indices.into_iter().zip(values) {
             if let Some((value @ (Reply::BulkString(_) | Reply::Null), ttl)) = timed {
                 let answer = Answer {
                     value: bulk(&value).map(Into::into),
@@ -176,41 +184,39 @@ fn read(
     Ok(())
 }
 
+/// Gets that are sent together, and the size of their values.
+struct Group {
+    indices: Vec<usize>,
+    bytes: usize,
+}
+
 /// Splits gets into groups of one value or at most [`MAX_READ_BYTES`]. Leaves out the keys whose
-/// size the node does not report, and gives those with too large a value their `results`.
+/// size the node does not report.
 fn group_by_size(
     connection: &mut Connection,
     indices: &[usize],
     requests: &[Request],
-    results: &mut BatchResults,
-) -> Result<Vec<Vec<usize>>, Error> {
+) -> Result<Vec<Group>, Error> {
     let commands: Vec<_> =
         indices.iter().map(|index| [b"STRLEN", requests[*index].key.bytes()]).collect();
     let mut replies = Vec::new();
     connection.pipeline(&commands, false, &mut replies)?;
 
-    let mut groups: Vec<Vec<usize>> = Vec::new();
-    // The bytes that still fit into the last group.
-    let mut free = 0;
+    let mut groups: Vec<Group> = Vec::new();
     for (&index, reply) in indices.iter().zip(replies) {
-        let Reply::Integer(size) = reply else { continue };
-        let size = size.unsigned_abs();
-        if size > MAX_VALUE_BYTES as u64 {
-            results[index] = Some(Err(too_large()));
-            continue;
-        }
+        let Reply::Integer(bytes) = reply else { continue };
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         match groups.last_mut() {
-            Some(group) if size <= free => group.push(index),
-            _ => {
-                groups.push(vec![index]);
-                free = MAX_READ_BYTES;
+            Some(group) if group.bytes.saturating_add(bytes) <= MAX_READ_BYTES => {
+                group.indices.push(index);
+                group.bytes += bytes;
             }
+            _ => groups.push(Group { indices: vec![index], bytes }),
         }
-        free = free.saturating_sub(size);
     }
     Ok(groups)
 }
 
 /// The maximum size of the values in one pipeline of gets. Buffered replies count towards the
 /// server's `maxmemory`, so large ones would make it evict keys.
-const MAX_READ_BYTES: u64 = 64 << 10;
+const MAX_READ_BYTES: usize = 64 << 10;

@@ -9,7 +9,7 @@ use kvsim_core::types::Duration;
 use kvsim_sim::api::Error;
 
 use crate::engine::adapter::refused;
-use crate::engine::valkey::connection::{Connection, Reply, UNEXPECTED};
+use crate::engine::valkey::connection::{Connection, MAX_VALUE_BYTES, Reply, UNEXPECTED};
 use crate::engine::valkey::rejection::Rejection;
 
 /// The reply to a `GET`, with the value's TTL. If any command has failed, the reply is that error,
@@ -42,6 +42,33 @@ pub fn read(connection: &mut Connection, keys: &[&[u8]]) -> Result<Vec<Option<Ti
         results.push(if value == again { Some(timed(connection, value, ttl)?) } else { None });
     }
     Ok(results)
+}
+
+/// Reads a large value. The server keeps a copy of a reply until it is sent, and might evict keys
+/// to make room, so the value comes in pieces. Returns `None` if it has changed meanwhile, or if the
+/// server refuses that.
+pub fn read_large(connection: &mut Connection, key: &[u8]) -> Result<Option<Timed>, Error> {
+    let Some(value) = read_pieces(connection, key)? else { return Ok(None) };
+    let ttl = connection.send(&[b"PTTL", key], false)?;
+    if read_pieces(connection, key)?.as_ref() != Some(&value) {
+        return Ok(None);
+    }
+    timed(connection, Reply::BulkString(value), ttl).map(Some)
+}
+
+/// A missing key reads as an empty value, so that gives `None` too.
+fn read_pieces(connection: &mut Connection, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let mut value = Vec::new();
+    while value.len() <= MAX_VALUE_BYTES {
+        let [first, last] = [value.len(), value.len() + PIECE_BYTES - 1].map(|at| at.to_string());
+        let words = [b"GETRANGE", key, first.as_bytes(), last.as_bytes()];
+        let Reply::BulkString(piece) = connection.send(&words, false)? else { break };
+        value.extend_from_slice(&piece);
+        if piece.len() < PIECE_BYTES {
+            return Ok(Some(value).filter(|value| !value.is_empty()));
+        }
+    }
+    Ok(None)
 }
 
 /// Sends `commands` for each key, and returns their replies.
@@ -92,4 +119,6 @@ fn timed(connection: &Connection, value: Reply, ttl: Reply) -> Result<Timed, Err
     }
 }
 
+/// A longer value is [large](read_large).
+pub const PIECE_BYTES: usize = 256 << 10;
 const MAX_READS: usize = 100;
