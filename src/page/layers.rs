@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use kvsim_core::ring::{Member, weighted_vnodes};
 use kvsim_core::types::{Key, escape};
 use kvsim_sim::api::recording::{
-    KeySample, Movement, NodeName, RecordedEvent, Recording, RingMember, ShortKey,
+    KeySample, Movement, NodeName, RecordedEvent, Recording, ShortKey,
 };
 use kvsim_sim::api::summary::copies_by_node;
 use kvsim_sim::cluster::Cluster;
@@ -358,7 +358,7 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
         Member { vnodes, ..member.clone() }
     };
     let members: Vec<Member> = cluster.world_view().ring_members().iter().map(scaled).collect();
-    let dial = Dial::new(&RingMember::all(&members, &members), replicas);
+    let dial = Dial::new(&cluster.inspect().paint(&members), replicas);
 
     let keys = cluster.world_view().stored_keys().keys;
     let all_replicas = usize::MAX;

@@ -17,8 +17,8 @@ use std::{fmt, ops::AddAssign, sync::Arc};
 
 use serde::{Deserialize, Serialize, Serializer};
 
+pub(crate) use self::placement::{Hues, SampleChange, content_id};
 pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember};
-pub(crate) use self::placement::{SampleChange, content_id};
 pub use self::present::{Pulse, PulseMessage, TrafficSecond};
 use kvsim_core::node::Node;
 use kvsim_core::protocol::membership::MemberState;
@@ -325,15 +325,19 @@ pub enum RecordedEvent {
 impl RecordedEvent {
     /// Returns the ring of a topology.
     pub fn ring(topology: &Topology) -> RecordedEvent {
+        RecordedEvent::ring_in(topology, &mut Hues::default())
+    }
+
+    pub(crate) fn ring_in(topology: &Topology, hues: &mut Hues) -> RecordedEvent {
         let record = topology.record();
         let all_members = topology.nodes();
-        let members = RingMember::all(&record.members, &all_members);
+        let members = hues.paint(&record.members, &all_members);
         RecordedEvent::Ring {
             id: content_id(&(&members, record.replicas)),
             epoch: record.epoch.0,
             replicas: record.replicas,
             members,
-            next: record.change.as_ref().map(|(_, members)| RingMember::all(members, &all_members)),
+            next: record.change.as_ref().map(|(_, members)| hues.paint(members, &all_members)),
             stage: topology.stage().map(Stage::name),
         }
     }

@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
 use kvsim_core::protocol::agent::Agent;
+use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::ring::{Zone, has_zones};
 use kvsim_core::storage::record::{Record, RecordBody};
@@ -23,7 +24,7 @@ use super::observers::{Observer, Observers};
 use super::replies::Replies;
 use super::{EventKind, WorkloadState, availability, plan};
 use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
-use crate::api::recording::{Recording, TrafficSecond};
+use crate::api::recording::{Recording, RingMember, TrafficSecond};
 use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::zone_layout::zone_sizes;
 use crate::api::{
@@ -598,6 +599,13 @@ impl<'a> Inspector<'a> {
     pub fn traffic(&self) -> Vec<TrafficSecond> {
         let Some(recorder) = &self.observers.recorder else { return Vec::new() };
         recorder.traffic.last_seconds(self.world.now)
+    }
+
+    /// Gives `members` the hues that the nodes of their names have in the recording, if any is made.
+    #[doc(hidden)]
+    pub fn paint(&self, members: &[Member]) -> Vec<RingMember> {
+        let hues = self.observers.recorder.as_ref().map(|recorder| recorder.hues());
+        hues.unwrap_or_default().paint(members, members)
     }
 
     /// Returns the last error that the simulated clients saw, while a recording is made.

@@ -59,7 +59,7 @@ use self::tape::{GroupId, Pool, Tape};
 use self::traffic::Traffic;
 use crate::api::movement::MoveTracker;
 use crate::api::recording::{
-    AsText, MarkKind, Movement, Pulse, RecordedEvent, Recording, RecordingHeader, ShortKey,
+    AsText, Hues, MarkKind, Movement, Pulse, RecordedEvent, Recording, RecordingHeader, ShortKey,
     TimedEvent, content_id,
 };
 use crate::api::stats::OpStatus;
@@ -352,13 +352,17 @@ impl Recorder {
         }
     }
 
+    pub(crate) fn hues(&self) -> Hues {
+        self.state.hues.clone()
+    }
+
     /// Records which keys a join or a removal has moved.
     fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
         // A removal by force may have lost keys.
         self.key_sampler.reset_from(world);
         let replicas = world.topology.record().replicas;
-        if let Some(movement) = Movement::new(tracker, report, self.key_sampler.sample(), replicas)
-        {
+        let (sample, hues) = (self.key_sampler.sample(), &mut self.state.hues);
+        if let Some(movement) = Movement::new(tracker, report, sample, replicas, hues) {
             self.pending_marks.push(RecordedEvent::Moved {
                 id: content_id(&movement),
                 movement: Arc::new(movement),

@@ -31,15 +31,33 @@ impl RingMember {
     /// Gives each of `members` a hue that is unique among `all_members`. A node prefers the hue
     /// that follows from its id, so the nodes with ids 1 to 8 always get the same one.
     pub fn all(members: &[Member], all_members: &[Member]) -> Vec<RingMember> {
+        Hues::default().paint(members, all_members)
+    }
+}
+
+/// The last hue of each node, by name: a node that is added again has a new id.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Hues(BTreeMap<String, u8>);
+
+impl Hues {
+    /// Like [`RingMember::all`], but a node keeps its last hue unless another has taken that since.
+    pub fn paint(&mut self, members: &[Member], all_members: &[Member]) -> Vec<RingMember> {
         let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
         if all_members.len() <= usize::from(HUES) {
-            // Older nodes choose first, so that they keep their usual hue.
-            let ids: BTreeSet<NodeId> = all_members.iter().map(|member| member.id).collect();
-            for id in ids {
-                let usual_hue = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
-                let mut candidates = std::iter::once(usual_hue).chain(1..=HUES);
+            // Older nodes choose first, so that they keep their hue.
+            let by_id: BTreeMap<NodeId, _> = all_members.iter().map(|it| (it.id, it)).collect();
+            for (id, member) in by_id {
+                let name = member.name.to_string();
+                let usual = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
+                let others = std::iter::once(usual).chain(1..=HUES);
+                let unused = others.clone().filter(|hue| self.0.values().all(|old| old != hue));
+                let mut candidates =
+                    self.0.get(&name).copied().into_iter().chain(unused).chain(others);
                 if let Some(hue) = candidates.find(|hue| hues.values().all(|other| other != hue)) {
                     hues.insert(id, hue);
+                    // The node that had it last loses its claim, so at most eight are remembered.
+                    self.0.retain(|_, old| *old != hue);
+                    self.0.insert(name, hue);
                 }
             }
         }
@@ -155,6 +173,7 @@ impl Movement {
         report: &RingChangeReport,
         sample: &KeySample,
         replicas: u8,
+        hues: &mut Hues,
     ) -> Option<Movement> {
         let primaries = tracker.primaries.clone();
         if tracker.rings().iter().any(|members| members.is_empty()) {
@@ -172,8 +191,8 @@ impl Movement {
         let [before, after] = tracker.rings();
         let all_members = if before.len() > after.len() { before } else { after };
         Some(Movement {
-            before: RingMember::all(before, all_members),
-            after: RingMember::all(after, all_members),
+            before: hues.paint(before, all_members),
+            after: hues.paint(after, all_members),
             replicas,
             primaries,
             is_comparable: report.new_primaries.is_some(),

@@ -20,7 +20,7 @@ use super::mark;
 use super::tape::Tape;
 use crate::api::Fault;
 use crate::api::recording::{
-    MarkKind, NodeName, NodeView, RecordedEvent, figures_event, network_event, view_of,
+    Hues, MarkKind, NodeName, NodeView, RecordedEvent, figures_event, network_event, view_of,
 };
 use crate::world::World;
 
@@ -28,6 +28,7 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(super) struct StateRecorder {
     ring: Option<RecordedEvent>,
+    pub hues: Hues,
     faults: Vec<Fault>,
     nodes: BTreeMap<NodeId, RecordedEvent>,
     figures: BTreeMap<NodeId, RecordedEvent>,
@@ -110,7 +111,7 @@ impl RateLimit {
 impl StateRecorder {
     /// Records the ring, the faults and the state of each node, where they have changed.
     pub fn record_shape(&mut self, world: &World, tape: &mut Tape) {
-        let ring = RecordedEvent::ring(&world.topology);
+        let ring = RecordedEvent::ring_in(&world.topology, &mut self.hues);
         tape.add_permanent(world.now, if_new(self.ring.replace(ring.clone()), ring));
 
         let old = std::mem::replace(&mut self.faults, world.faults());
