@@ -2,6 +2,7 @@
 
 use kvsim_sim::api::{Availability, CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
 
+use super::writer::TEXT_WIDTH;
 use super::{TextWriter, nodes};
 use crate::command::escape;
 use crate::command::numbers::{counted, grouped, percent, share};
@@ -41,8 +42,8 @@ fn bar_chart(out: &mut TextWriter, stats: &StatsReport) {
     let text_width = |numbers: &[Vec<String>]| -> usize {
         numbers.iter().chain([&names, &states]).map(|cells| widest(cells) + 2).sum()
     };
-    // On a narrow terminal, drop columns from the right to preserve the minimum bar length.
-    while out.style.terminal
+    // In a narrow window, drop columns from the right to preserve the minimum bar length.
+    while (out.style.terminal || out.style.width < TEXT_WIDTH)
         && numbers.len() > 1
         && text_width(&numbers) + MIN_BAR > out.style.width
     {

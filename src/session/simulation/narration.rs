@@ -67,7 +67,7 @@ fn focus(response: &Response) -> Option<RecordedEvent> {
 
 /// Returns the event that shows a result. The page wraps the lines itself.
 fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
-    let style = TextStyle::default();
+    let style = TextStyle { width: TRANSCRIPT_COLUMNS, ..TextStyle::default() };
     let (bytes, plots) = match result {
         Ok(Response::ClientsEnded(report)) => {
             let (text, plots) = clients_with_plots(report, style);
@@ -139,5 +139,8 @@ fn cut(text: &str) -> String {
     format!("{start}\n.. and {} more bytes", rest.len())
 }
 
+/// The columns of the page's transcript, on a phone or beside the picture. A recording does not
+/// depend on the window that shows it.
+const TRANSCRIPT_COLUMNS: usize = 46;
 /// The limit of one recorded command or answer: enough for a table of a hundred nodes.
 const MAX_RECORDED_BYTES: usize = 12_000;
