@@ -55,7 +55,7 @@ use kvsim_sim::history::Verdict;
 use self::complete::KnownNames;
 use self::console::Console;
 use self::driver::Driver;
-use self::lessons::{Chapter, Lesson, Shelf, SolvedLessons};
+use self::lessons::{Chapter, Lesson, SeenSteps, Shelf, SolvedLessons};
 pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
@@ -85,6 +85,7 @@ pub(crate) struct Repl {
     lesson: Option<Lesson>,
     shelf: Shelf,
     solved_lessons: SolvedLessons,
+    seen_steps: SeenSteps,
     /// The chapters of `kvsim ui FILE`, if that file is a lesson.
     file_lesson: Option<Rc<[Chapter]>>,
     /// True at a terminal and on the page, where a handout has an answer file.
@@ -341,6 +342,7 @@ impl Repl {
             lesson: None,
             shelf: Shelf::default(),
             solved_lessons: SolvedLessons::default(),
+            seen_steps: SeenSteps::default(),
             file_lesson: None,
             is_attended: options.is_interactive(),
             answer_path: None,

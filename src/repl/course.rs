@@ -25,7 +25,7 @@ impl Repl {
             .simulation()
             .is_some_and(|simulation| simulation.cluster().inspect().is_recording());
         let Some(path) = self.answer_path_for(&chapters[0]) else {
-            self.lesson = Some(Lesson::open(chapters, is_recording, &mut self.console)?);
+            self.lesson = Some(self.seen_steps.open(chapters, is_recording, &mut self.console)?);
             return Ok(());
         };
         self.lesson =
@@ -60,6 +60,14 @@ impl Repl {
     pub(super) fn lesson_of_file(&mut self) -> Option<&mut Lesson> {
         let chapters = self.file_lesson.as_ref()?;
         self.lesson.iter_mut().chain(self.shelf.iter_mut()).find(|lesson| lesson.plays(chapters))
+    }
+
+    /// Notes the step of the open lesson that the page shows.
+    pub(super) fn keep_seen_step(&mut self, step: usize) {
+        if let Some(lesson) = &mut self.lesson {
+            lesson.seen_step = Some(step);
+            self.seen_steps.keep(lesson);
+        }
     }
 
     /// Brings the answer file of the open lesson up to date.

@@ -37,7 +37,7 @@ pub use self::exercise::Exercise;
 pub(crate) use self::goal::ExerciseGoal;
 pub use self::goal::GoalStatus;
 pub(super) use self::grading::grade;
-pub(super) use self::player::{Ending, Lesson};
+pub(super) use self::player::{Ending, Lesson, SeenSteps};
 pub(super) use self::resume::open_handout;
 pub(super) use self::shelf::Shelf;
 pub(crate) use self::solved::SolvedLessons;

@@ -74,6 +74,11 @@ pub enum ChapterStep {
 }
 
 impl ChapterStep {
+    /// Returns true if the page shows it as a step of its own.
+    pub(super) fn is_shown(&self) -> bool {
+        !matches!(self, ChapterStep::Scene(_) | ChapterStep::Type(..))
+    }
+
     /// Returns true for a question or an exercise.
     pub(super) fn is_task(&self) -> bool {
         matches!(self, ChapterStep::Question(_) | ChapterStep::Exercise(_))

@@ -4,7 +4,6 @@ use kvsim_core::types::Duration;
 
 use super::ExerciseGoal;
 use crate::command::{grammar, split};
-use crate::session::input::parse_line;
 
 /// A task that is solved when the cluster reaches all goals at once.
 #[derive(Clone, Debug, Default)]
@@ -129,11 +128,6 @@ impl Exercise {
     pub(crate) fn allows(&self, name: &str, arguments: &[String]) -> bool {
         self.allowed.is_empty()
             || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
-    }
-
-    /// Returns the number of commands in the solution.
-    pub(super) fn solution_length(&self) -> usize {
-        self.solution.iter().map(|line| parse_line(line.as_bytes()).count()).sum()
     }
 
     /// Returns the allowed commands, separated by commas.

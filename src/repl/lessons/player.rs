@@ -24,6 +24,7 @@ mod judging;
 mod retake;
 mod rules;
 mod saved_moves;
+mod seen_step;
 
 use std::io;
 use std::rc::Rc;
@@ -31,6 +32,7 @@ use std::rc::Rc;
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 
 use self::retake::Detour;
+pub(crate) use self::seen_step::SeenSteps;
 use super::answer_file::AnswerFile;
 use super::chapters::{self, Chapter, ChapterStep as Step};
 use super::exercise::{AllowedCommand, Exercise};
@@ -68,8 +70,8 @@ pub struct Lesson {
     baseline: Baseline,
     /// The *checklist*, the exercise's goals and whether each is met, as it was last printed.
     shown_goals: Vec<GoalStatus>,
-    /// True if the offer to undo was printed, and still stands.
-    has_offered_undo: bool,
+    /// The step that the page has shown last, counted from the first one on this cluster.
+    pub seen_step: Option<usize>,
     /// The point at which the current exercise was solved, if the lesson has waited there.
     solved_at: Option<Bookmark>,
 }
@@ -162,7 +164,7 @@ impl Course {
             answer_file: None,
             detour: None,
             shown_goals: Vec::new(),
-            has_offered_undo: false,
+            seen_step: None,
             solved_at: None,
         })
     }
@@ -282,7 +284,7 @@ impl Lesson {
 
             // At an exercise.
             (Some(Step::Exercise(exercise)), LessonWord::Hint) => {
-                let text = format!("{} Type `again` to start over.", exercise.hint);
+                let text = format!("{} {UNDO_HINT}", exercise.hint);
                 self.say(text.trim_start(), console)?;
                 self.show_goals(console)?;
             }
@@ -326,26 +328,12 @@ impl Lesson {
         exercise.goals.iter().map(status).collect()
     }
 
-    /// Prints what the last line has changed: the checklist, and the offer to undo.
+    /// Prints the checklist if the last line has changed it.
     pub fn show_progress(&mut self, console: &mut Console) -> io::Result<()> {
         if self.goals() != self.shown_goals {
             self.show_goals(console)?;
         }
-        let offers_undo = self.offers_undo();
-        if offers_undo && !self.has_offered_undo {
-            print("You can undo your last move with `back`, or start over with `again`.", console)?;
-        }
-        self.has_offered_undo = offers_undo;
         Ok(())
-    }
-
-    /// Returns true if the open exercise has had more moves than its solution. One of them may have
-    /// put the goal out of reach, but the student may also be on another good way.
-    pub fn offers_undo(&self) -> bool {
-        self.open_exercise().is_some_and(|exercise| {
-            !exercise.solution.is_empty()
-                && self.simulation.count_changes() > exercise.solution_length()
-        })
     }
 
     /// Returns true if the lesson has these chapters. A file that has changed is another lesson.
@@ -405,7 +393,7 @@ impl Lesson {
     /// Counts the paragraphs, questions and exercises that the chapter has not shown yet.
     pub fn steps_ahead(&self) -> usize {
         let later = self.course.chapters[self.chapter].steps.iter().skip(self.step + 1);
-        later.filter(|step| !matches!(step, Step::Scene(_) | Step::Type(..))).count()
+        later.filter(|step| step.is_shown()).count()
     }
 
     /// Returns the words of each command that the current exercise allows. An empty list allows all
@@ -458,6 +446,7 @@ impl Lesson {
     fn renew_cluster(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
         self.simulation = self.course.new_cluster(chapter, console)?;
         self.solved_at = None;
+        self.seen_step = None;
         self.detour = None;
         self.skip_to_end_of(chapter);
         Ok(())
@@ -909,6 +898,7 @@ pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
 const SKIPPED_WITHOUT_SOLUTION: &str =
     "This exercise comes without a solution, so the next steps may not match the cluster.";
+const UNDO_HINT: &str = "Type `back` to undo your last move, or `again` to start over.";
 const COMMANDS_UNDONE: &str = "Your commands were undone so that the lesson can continue.";
 const HANDOUT_COMMANDS: &str = "In a handout, a letter answers a question, and `hint` helps with \
                                 an exercise. `again` starts over, `again N` retakes task N, \

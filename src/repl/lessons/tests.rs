@@ -5,6 +5,7 @@ mod budget;
 mod handouts;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::rc::Rc;
 
@@ -117,6 +118,49 @@ fn later_steps_hold_however_an_exercise_is_solved() {
             assert!(solutions > 1, "lesson {number}");
         }
     }
+}
+
+/// Types the solution with another key or another node, and one offered move before or after it.
+#[test]
+#[ignore = "slow"]
+fn later_steps_hold_with_a_key_or_a_node_that_no_button_offers() {
+    for (number, lesson) in (1..).zip(lessons()) {
+        for (step, exercise) in exercises(&lesson.steps) {
+            let nodes = Student::at(number, step).cluster().members();
+            let extras = offered_moves(&exercise).map(|extra| vec![extra]);
+            for extra in extras.chain([Vec::new()]) {
+                for variant in variants(&solution_of(&exercise), &nodes) {
+                    for moves in [[&extra[..], &variant].concat(), [&variant[..], &extra].concat()]
+                    {
+                        let mut student = Student::at(number, step);
+                        student.tries(&moves);
+                        if !student.is_working() {
+                            student.finishes();
+                            check_claims(number, &mut student);
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Returns `solution` with each of its keys and nodes replaced in turn: a key by a new one, and a
+/// node by each of the other `nodes` and a new one.
+fn variants(solution: &[String], nodes: &[String]) -> Vec<Vec<String>> {
+    let mut replacements = BTreeSet::new();
+    for line in solution {
+        let words: Vec<&str> = line.split(' ').collect();
+        if let ["put" | "get" | "del" | "incr", key, ..] = words[..] {
+            replacements.insert((key, "pear"));
+        }
+        for node in words.into_iter().filter(|word| word.starts_with("node")) {
+            let others = nodes.iter().map(String::as_str).chain(["node9"]);
+            replacements.extend(others.filter(|other| *other != node).map(|other| (node, other)));
+        }
+    }
+    let replace = |(old, new)| solution.iter().map(|line| line.replace(old, new)).collect();
+    replacements.into_iter().map(replace).collect()
 }
 
 #[test]

@@ -432,7 +432,7 @@ fn slip_in_transfer_is_no_dead_end() {
     for slip in ["commit; kill node2", "kill node2", "put ann 50", "comit", "abort", "advance 1s"] {
         let output = played(&format!("lesson 17; c; {slip}; hint; again; {RIGHT}"));
         let output = output.replace('\n', " ");
-        assert!(output.contains("Type `again` to start over"), "{slip}: {output}");
+        assert!(output.contains("or `again` to start over"), "{slip}: {output}");
         assert!(output.contains("=> Solved."), "{slip}: {output}");
     }
     assert!(played(&format!("lesson 17; c; comit; back; {RIGHT}")).contains("=> Solved."));
@@ -459,15 +459,19 @@ fn error_in_an_exercise_suggests_no_refused_move() {
 }
 
 #[test]
-fn more_moves_than_the_solution_bring_an_offer() {
-    let offers = |moves: &str| {
-        let lesson = "# exercise: Write.\n# goal: writes = 1\n# solution: get a; put a 1\n";
-        typed(lesson, moves).matches("You can undo your last move").count()
-    };
-    assert_eq!(offers("get a\nnodes\nget b\n"), 0);
-    assert_eq!(offers("get a\nget b\nput a 1\n"), 0);
-    assert_eq!(offers("get a\nget b\nget c\nget d\n"), 1);
-    assert_eq!(offers("get a; get b; get c\nagain\nget a\nget b; get c\n"), 2);
+fn only_the_hint_offers_to_undo() {
+    let lesson = "# exercise: Write.\n# goal: writes = 1\n# solution: put a 1\n";
+    let offers = |moves: &str| typed(lesson, moves).matches("undo your last move").count();
+    assert_eq!([offers("get a\nget b\nget c\n"), offers("hint\n")], [0, 1]);
+}
+
+#[test]
+fn goal_of_the_clients_says_that_none_run() {
+    let (before, after) = ("lesson 18; c", "clients 60 --mix 0/100 --for 2s");
+    let ended = played(&format!("{before}; {after}; advance 3s\naddnode node4; advance 3s"));
+    assert!(!ended.contains("no `advance` since"), "{ended}");
+    assert!(played(before).contains("(no clients run)"));
+    assert!(played(&format!("{before}; {after}")).contains("(no `advance` since"));
 }
 
 #[test]

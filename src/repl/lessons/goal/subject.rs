@@ -273,14 +273,17 @@ fn read_measure(
     last_change: Time,
     baseline: &Baseline,
 ) -> Result<Value, NoValue> {
-    let value = baseline.since(measure, cluster).ok_or(None)?;
     // A cache of one entry must not pass with the hit rate that a large one had.
-    if measure.period == Period::Clients
-        && let Some(measurement) = cluster.inspect().workload().last_advance()
-        && measurement.began < last_change
-    {
-        return Err(Some("no `advance` since the last change".to_owned()));
+    let workload = cluster.inspect().workload();
+    let value = baseline.since(measure, cluster);
+    let is_outdated = workload.last_advance().is_some_and(|last| last.began < last_change);
+    if measure.period == Period::Clients && (is_outdated || value.is_none()) {
+        let reason = if workload.is_running() { NO_ADVANCE } else { "no clients run" };
+        // Running clients may also have measured nothing, such as a hit rate without reads.
+        let is_known = is_outdated || !workload.is_running() || workload.last_advance().is_none();
+        return Err(is_known.then(|| reason.to_owned()));
     }
+    let value = value.ok_or(None)?;
     if let Some(sample) = &measure.sample {
         let count = sample.count(&Reading::of_last_advance(cluster));
         if count < sample.needed {
@@ -354,3 +357,5 @@ fn is_cached(cluster: &Cluster, key: &str, name: &str) -> Option<bool> {
     let values = cluster.inspect().cache_report(name, usize::MAX).ok()?.newest;
     Some(values.iter().any(|cached| cached.key.bytes() == key.as_bytes()))
 }
+
+const NO_ADVANCE: &str = "no `advance` since the last change";
