@@ -188,8 +188,9 @@ pub struct Controls {
     pub allowed: Vec<Vec<String>>,
     /// The text of each goal of an open exercise, and whether it is met.
     pub goals: Vec<(String, bool)>,
-    /// True if the open exercise has had more moves than its solution.
-    pub offers_undo: bool,
+    /// The step of the open lesson that a page has shown last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seen_step: Option<usize>,
     /// True if another lesson follows the open one.
     pub has_next_lesson: bool,
     /// The lesson of `kvsim ui FILE`, even while another is open.

@@ -382,6 +382,7 @@ fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver
     }
     let question = match session.question_before(&parsed.command) {
         Ok(Some(question)) => question,
+        Ok(None) if let Some(own) = driver.own_question(session, &parsed.command) => own,
         Ok(None) => return true,
         Err(error) => {
             // Let the statement go on, and fail with this error.

@@ -5,6 +5,7 @@ use std::io;
 use super::Printer;
 use super::editor::LineEditor;
 use crate::command::{Command, CommandError, CommandResult, ParsedCommand, UsageError};
+use crate::session::Session;
 use crate::session::input::Input;
 
 /// A source of commands: the prompt, a script, a lesson or the web page. The default methods allow
@@ -31,6 +32,11 @@ pub trait Driver {
     /// Returns true if a person can be asked before this command runs.
     fn can_ask(&mut self, _: &Command) -> bool {
         self.editor().is_some()
+    }
+
+    /// Returns a question about a command that the session itself would run unasked.
+    fn own_question(&self, _: &mut dyn Session, _: &Command) -> Option<String> {
+        None
     }
 
     /// Asks a yes-or-no question about the statement `text`. Without a person, the answer is no.

@@ -22,7 +22,7 @@ use tempfile::TempPath;
 
 use self::panel::Panel;
 use super::complete::{self, KnownNames};
-use super::lessons::{self, Chapter, read_chapters};
+use super::lessons::{self, Chapter, SeenSteps, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
@@ -65,6 +65,9 @@ pub(crate) fn run_ui(
     let mut repl = super::open::simulated(&options, options.printer(), has_page)?;
     repl.is_attended = true;
     repl.answer_path = answer_path;
+    if !repl.is_ephemeral {
+        repl.seen_steps = SeenSteps::for_user();
+    }
     repl.file_lesson = chapters.map(Rc::from);
     let served = serve(&mut repl, &options.input, port, opens_browser);
     repl.console.set_output(options.printer());
@@ -258,7 +261,7 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
         controls.lesson_number = lesson.number();
         controls.steps_ahead = lesson.steps_ahead();
         controls.has_next_lesson = lesson.has_sequel();
-        controls.offers_undo = lesson.offers_undo();
+        controls.seen_step = lesson.seen_step;
     }
 
     let Some(simulation) = repl.current().simulation() else { return LiveState::default() };

@@ -2,13 +2,14 @@
 
 use std::io;
 
-use crate::command::grammar::{ConsoleCommand, SimulatorCommand};
+use crate::command::grammar::{ConsoleCommand, JournalCommand, SimulatorCommand};
 use crate::command::{Command, CommandError, CommandResult, Effect, ParsedCommand};
 use crate::page::{Controls, InputOutcome};
 use crate::repl::driver::{Driver, USE_TERMINAL, not_here};
 use crate::repl::lessons::Lesson;
 use crate::repl::{Printer, Repl};
-use crate::server::http::ui::{PageInput, PastMoment};
+use crate::server::http::ui::{PageInput, PastMoment, SeenStep};
+use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_typed};
 use crate::session::simulation::Branch;
 
@@ -66,6 +67,12 @@ impl Panel {
             self.speed = if is_lesson { 0.0 } else { speed };
             return Ok(());
         }
+        if let PageInput::Seen(SeenStep { title, step }) = input {
+            if title == simulation.title {
+                repl.keep_seen_step(step);
+            }
+            return Ok(());
+        }
         self.inputs += 1;
         self.outcome = InputOutcome::Present;
         self.is_gesture = false;
@@ -103,7 +110,10 @@ impl Panel {
                 self.has_agreed = false;
                 result?;
             }
-            PageInput::Confirm(_) | PageInput::Speed(_) | PageInput::Preview(..) => {}
+            PageInput::Confirm(_)
+            | PageInput::Speed(_)
+            | PageInput::Seen(_)
+            | PageInput::Preview(..) => {}
         }
         Ok(())
     }
@@ -115,8 +125,7 @@ impl Panel {
         self.is_gesture = moment.is_gesture;
 
         let keeps_data = simulation.data_dir().is_some();
-        let would_drop = keeps_data || simulation.count_commands_after(moment.commands) > 0;
-        if self.only_reads(line.as_bytes()) || (moment.is_lagging && would_drop) {
+        if self.only_reads(line.as_bytes()) {
             return self.run_line(repl, line.as_bytes());
         }
         // Only the button "Continue from here" may discard the later writes of a data directory.
@@ -148,7 +157,7 @@ impl Panel {
         let earlier = self.dropped.take().filter(|_| !has_changed);
         self.error = None;
         self.outcome = InputOutcome::Past;
-        if let Some(line) = moment.line {
+        if let Some(line) = &moment.line {
             self.run_line(repl, line.as_bytes())?;
         }
         if summary.is_none() || place_of(repl) != place {
@@ -167,8 +176,20 @@ impl Panel {
         } else {
             self.dropped = earlier.or(Some(present));
             self.notice = summary;
+            // In a lesson, time passes only by a command, because a goal may depend on it.
+            if moment.is_fault && repl.lesson.is_none() {
+                self.show_outcome(repl)?;
+            }
         }
         Ok(())
+    }
+
+    /// Lets the command that a fault has struck come to its end.
+    fn show_outcome(&mut self, repl: &mut Repl) -> io::Result<()> {
+        let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+        simulation.run_until_stopped_work_ends();
+        let reports = simulation.take_reports();
+        repl.console.report(reports, self)
     }
 
     fn refuse(&mut self, reason: String) {
@@ -256,7 +277,17 @@ impl Driver for Panel {
 
     /// The other dangerous commands fail without `--yes`, which `goto` does not have.
     fn can_ask(&mut self, command: &Command) -> bool {
-        matches!(command, Command::Simulator(SimulatorCommand::GoTo { .. })) && !self.has_agreed
+        match command {
+            Command::Simulator(SimulatorCommand::GoTo { .. }) => !self.has_agreed,
+            Command::Journal(JournalCommand::Reshape { .. }) => self.is_gesture,
+            _ => false,
+        }
+    }
+
+    /// Who drags a slider does not expect to lose writes.
+    fn own_question(&self, session: &mut dyn Session, command: &Command) -> Option<String> {
+        let Command::Journal(JournalCommand::Reshape { change, .. }) = command else { return None };
+        session.simulation()?.question_before_fewer_replicas(change)
     }
 
     /// The answer comes as another input, so for now the statement does not run.

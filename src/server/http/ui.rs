@@ -60,6 +60,8 @@ pub enum PageInput {
     FileLesson(Option<usize>),
     /// Sets the speed, in virtual seconds per real second.
     Speed(f64),
+    /// Notes the student's place in a lesson.
+    Seen(SeenStep),
     /// Resumes the session from an earlier point.
     Continue(PastMoment),
     /// Restores the commands that `Continue` discarded.
@@ -90,10 +92,19 @@ pub struct PastMoment {
     /// True if the page has written the line for one click or drag.
     #[serde(default)]
     pub is_gesture: bool,
-    /// True if the user has not gone back on purpose, and the picture only lags behind. No command
-    /// may then be dropped.
+    /// True if the line is that of a fault's button. A typed line leaves the time to the user.
     #[serde(default)]
-    pub is_lagging: bool,
+    pub is_fault: bool,
+}
+
+/// The step of a lesson that the page shows.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct SeenStep {
+    /// The title of the recording. Another tab may have opened another lesson since.
+    pub title: String,
+    /// The number of steps before it in that recording.
+    pub step: usize,
 }
 
 /// Ring settings to preview, from the page's sliders.
@@ -324,6 +335,7 @@ fn router(state: &Arc<UiState>) -> Router {
         .route("/lesson", post(file_lesson))
         .route("/confirm", post(confirm))
         .route("/speed", post(speed))
+        .route("/step", post(seen_step))
         .route("/continue", post(continue_from))
         .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
         .route("/preview", post(preview))
@@ -391,6 +403,10 @@ async fn save(ui: Ui) -> Result<Response, HttpError> {
 
 async fn continue_from(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
     ui.send(PageInput::Continue(parse(body).await?))
+}
+
+async fn seen_step(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
+    ui.send(PageInput::Seen(parse(body).await?))
 }
 
 async fn file_lesson(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {

@@ -165,7 +165,8 @@ impl Player {
             }
         };
         let elapsed = self.cluster.now().since(entry.outcome.began);
-        let is_stopped_by_goto = entry.stop == Some(Stop::After(elapsed));
+        let is_stopped_by_goto =
+            entry.stop == Some(Stop::After(elapsed)) && !self.has_its_reply(command, &result);
 
         self.await_effects(&mut result);
         if let Err(error) = &mut result
@@ -201,6 +202,16 @@ impl Player {
         let response = if is_stopped_by_goto { None } else { Some(&result) };
         self.end(entry, response);
         result
+    }
+
+    /// Returns true if a request or a ring change has ended. If that happens at the very instant
+    /// of a stop, nothing will report it later.
+    fn has_its_reply(&self, command: &Command, result: &CommandResult) -> bool {
+        let inspector = self.cluster.inspect();
+        matches!(command, Command::Data(_) | Command::Transaction(_) | Command::Operator(_))
+            && !matches!(result, Err(CommandError::Stopped { .. }))
+            && inspector.requests_in_flight().is_empty()
+            && inspector.change_under_way().is_none()
     }
 
     /// Waits for the direct effects of the command that has just returned `result`.

@@ -13,7 +13,7 @@ use std::mem;
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::Simulation;
-use super::journal::command_texts;
+use super::journal::{Action, Entry, command_texts};
 use super::replay::ReplayError;
 use crate::command::caveats::Caveats;
 use crate::command::execute::unreachable_level;
@@ -21,7 +21,7 @@ use crate::command::measures::{MEASURES, Measure, Reading, Role};
 use crate::command::numbers::counted;
 use crate::command::response::{ClusterSummary, Comparison, ReplayReport, SettingChange};
 use crate::command::settings::{self, Change, Override, SettingReport};
-use crate::command::{CommandError, CommandResult, Response, UsageError};
+use crate::command::{CommandError, CommandResult, Effect, Response, UsageError};
 use crate::session::progress::Progress;
 
 impl Simulation {
@@ -82,6 +82,29 @@ impl Simulation {
             return None;
         }
         Some(format!("Replay this session, and replace the data in {}?", directory.name()))
+    }
+
+    /// Returns a confirmation prompt if writes that have succeeded would fail with the replicas of
+    /// `change`, for example because their level is a larger number. This takes a replay.
+    pub fn question_before_fewer_replicas(&self, change: &Override) -> Option<String> {
+        let start = &self.player.start;
+        let config = change.apply(start).ok().filter(|new| new.replicas < start.replicas)?;
+        let replicas = counted(config.replicas.into(), "replica");
+        let mut past = self.replayable_past().ok()?;
+        self.replay_in_memory(config, &mut past).ok()?;
+
+        let is_undone = |(old, new): &(&Entry, &Entry)| {
+            matches!(old.action, Action::Execute(_, Effect::Writes))
+                && !old.outcome.result.has_failed
+                && new.outcome.result.has_failed
+        };
+        let mut undone = self.journal.past().zip(&past).filter(is_undone);
+        let first = undone.next()?.0.short_text();
+        let others = match undone.count() {
+            0 => String::new(),
+            count => format!(" and {}", counted(count as u64, "later write")),
+        };
+        Some(format!("With {replicas}, `{first}`{others} would fail. Replay the session anyway?"))
     }
 
     /// Fails unless the data directory, if there is one, may be rebuilt with `config`.

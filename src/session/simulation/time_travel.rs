@@ -23,7 +23,7 @@
 
 use std::iter;
 
-use kvsim_core::types::Time;
+use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
@@ -40,6 +40,13 @@ use crate::session::progress::{NoProgress, Progress};
 /// A point in the past: the id of the entry that ends there.
 #[derive(Clone, Copy)]
 pub struct Bookmark(u64);
+
+/// What becomes of a command that was running at the time to go back to, and cannot stop there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unstoppable {
+    Undo,
+    Keep,
+}
 
 impl Simulation {
     /// Undoes the last `count` changes, and everything after them.
@@ -76,7 +83,8 @@ impl Simulation {
         }
 
         let begun_count = past.partition_point(|entry| entry.outcome.began < time);
-        self.undo_after(&past, begun_count, time, progress).map_err(cannot_go_back)?;
+        self.undo_after(&past, begun_count, time, Unstoppable::Undo, progress)
+            .map_err(cannot_go_back)?;
         Ok(self.went_back(&past))
     }
 
@@ -182,7 +190,8 @@ impl Simulation {
     }
 
     /// Goes back to a point that the user has chosen on the web page's timeline. The point is at
-    /// `time`, after the first `commands` commands of the page's recording.
+    /// `time`, after the first `commands` commands of the page's recording. The last of those is
+    /// never dropped: it stops there, or runs to its end if it cannot stop.
     ///
     /// Returns a summary of what was undone, unless that point is the present.
     pub fn continue_from(
@@ -195,9 +204,15 @@ impl Simulation {
 
         let begun_count = start_of_last_commands(&past, self.count_commands_after(commands));
 
-        let time = time.max(self.earliest());
-        let has_undone =
-            self.undo_after(&past, begun_count, time, &mut NoProgress).map_err(cannot_go_back)?;
+        let mut time = time.max(self.earliest());
+        let running = past[..begun_count].iter().rfind(|entry| entry.is_command());
+        if let Some(Entry { outcome, .. }) = running {
+            // A command that stops at its very first instant has sent nothing.
+            time = time.max(outcome.ended.min(outcome.began + Duration::from_micros(1)));
+        }
+        let has_undone = self
+            .undo_after(&past, begun_count, time, Unstoppable::Keep, &mut NoProgress)
+            .map_err(cannot_go_back)?;
         if !has_undone {
             return Ok(None);
         }
@@ -218,6 +233,25 @@ impl Simulation {
             counted(dropped as u64, "later command")
         };
         Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(now))))
+    }
+
+    /// Lets time run until the requests or the ring change of a stopped command have ended. A
+    /// fault can block a ring change for good, so the wait has a limit.
+    pub fn run_until_stopped_work_ends(&mut self) {
+        let deadline = self.cluster().now() + MAX_OUTCOME_WAIT;
+        let is_under_way = |cluster: &Cluster| {
+            let inspector = cluster.inspect();
+            !inspector.requests_in_flight().is_empty() || inspector.change_under_way().is_some()
+        };
+        while is_under_way(self.cluster())
+            && self.cluster().now() < deadline
+            && !self.interrupt.is_set()
+        {
+            let is_automatic = true;
+            self.run_time(OUTCOME_STEP, is_automatic);
+            self.report_finished_work();
+        }
+        self.stop_time();
     }
 
     /// Returns the session so far, for [`Simulation::restore`].
@@ -241,7 +275,7 @@ impl Simulation {
 
     /// Counts the commands of the page's recording after its first `commands`. A long recording has
     /// dropped the first commands of the journal, so only a count from the end suits both.
-    pub fn count_commands_after(&self, commands: usize) -> usize {
+    fn count_commands_after(&self, commands: usize) -> usize {
         let events = self.recording().events;
         let all =
             events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }));
@@ -271,12 +305,19 @@ impl Simulation {
         let mut past = self.replayable_past().map_err(cannot_go_back)?;
         let config = self.config_for(&past);
         past.truncate(entries);
+        self.replay_in_memory(config, &mut past).map_err(cannot_go_back)
+    }
+
+    /// Replays `past` beside the session, and sets the outcomes of its entries.
+    pub(super) fn replay_in_memory(
+        &self,
+        config: ClusterConfig,
+        past: &mut [Entry],
+    ) -> Result<Cluster, ReplayError> {
         let options = self.cluster().world_view().test_options;
         let (memory, is_recording) = (Backing::Memory, false);
         let limits = Limits { interrupt: &self.interrupt, budget: self.budget };
-        let copy =
-            replay(config, options, memory, is_recording, &mut past, limits, &mut NoProgress)
-                .map_err(cannot_go_back)?;
+        let copy = replay(config, options, memory, is_recording, past, limits, &mut NoProgress)?;
         self.effort.discard(&copy.cluster);
         Ok(copy.cluster)
     }
@@ -387,6 +428,7 @@ impl Simulation {
         past: &[Entry],
         begun_count: usize,
         time: Time,
+        unstoppable: Unstoppable,
         progress: &mut dyn Progress,
     ) -> Result<bool, ReplayError> {
         // Keep the entries that had also ended by `time`, and at least those before the checkpoint.
@@ -399,7 +441,7 @@ impl Simulation {
         let shape_copies =
             undone.iter().filter(|entry| entry.shape().is_some()).map(Entry::without_outcome);
 
-        // Try to stop the command that was running at `time`. If it cannot stop, undo all of it.
+        // Try to stop the command that was running at `time`.
         let began = first_undone.outcome.began;
         let was_running = kept_count < begun_count && began < time;
         if was_running {
@@ -408,6 +450,10 @@ impl Simulation {
             let copies = iter::once(stopped_copy).chain(shape_copies.clone());
             match self.undo(past, kept_count, copies, progress) {
                 Ok(()) => return Ok(true),
+                Err(ReplayError::CannotStop) if unstoppable == Unstoppable::Keep => {
+                    let end = first_undone.outcome.ended;
+                    return self.undo_after(past, begun_count, end, unstoppable, progress);
+                }
                 Err(ReplayError::CannotStop) => {}
                 Err(error) => return Err(error),
             }
@@ -517,3 +563,6 @@ fn start_of_last_commands(past: &[Entry], count: usize) -> usize {
 fn cannot_go_back(error: ReplayError) -> CommandError {
     error.trying_to("go back")
 }
+
+const MAX_OUTCOME_WAIT: Duration = Duration::from_secs(120);
+const OUTCOME_STEP: Duration = Duration::from_millis(10);

@@ -253,16 +253,71 @@ fn looking_in_the_past_keeps_the_future() {
 }
 
 #[test]
-fn read_or_lagging_change_drops_no_command() {
+fn read_in_the_past_drops_no_command() {
     let mut ui = Ui::start(&[]);
     ui.run("put a 1; put b 2");
-    for (line, is_lagging) in [("get a", false), ("kill node3", true)] {
+    ui.post("/continue", &json!({ "commands": 1, "virtual_us": 0, "line": "get a" }).to_string());
+    assert_eq!(ui.wait(|_| true)["outcome"], "present");
+    assert_eq!([ui.count("get a"), ui.count("put b 2")], [1, 1]);
+}
+
+#[test]
+fn fault_at_the_first_instant_keeps_the_command_and_shows_its_outcome() {
+    for (before, line, outcome) in [
+        ("get a", "put a 1", "Stored on"),
+        ("put a 1", "del a", "Deleted"),
+        ("fill 100", "addnode node4", "node4"),
+        ("begin", "get a", "(nil)"),
+    ] {
+        let mut ui = Ui::start(&[]);
+        ui.run(&format!("{before}; {line}"));
         let moment =
-            json!({ "commands": 1, "virtual_us": 0, "line": line, "is_lagging": is_lagging });
+            json!({ "commands": 2, "virtual_us": 0, "line": "kill node3", "is_fault": true });
         ui.post("/continue", &moment.to_string());
-        assert_eq!(ui.wait(|_| true)["outcome"], "present", "{line}");
-        assert_eq!([ui.count(line), ui.count("put b 2")], [1, 1], "{line}");
+        ui.wait(|_| true);
+
+        let last = ui.events.iter().rposition(|event| event["text"] == line);
+        let later = &ui.events[last.unwrap_or_else(|| panic!("`{line}` is missing"))..];
+        let is_outcome = |event: &Value| {
+            event["type"] == "answer" && event["text"].as_str().unwrap().contains(outcome)
+        };
+        assert!(later.iter().any(is_outcome), "{line}: {later:?}");
+        assert!(later.iter().any(|event| event["text"] == "kill node3"), "{line}");
     }
+}
+
+#[test]
+fn slider_asks_before_fewer_replicas_undo_a_write() {
+    let mut ui = Ui::start(&["--nodes", "5", "--replicas", "5"]);
+    ui.run("put a 1; put b 2 --consistency 3; put c 3 --consistency 3");
+    let mut drag = |replicas| {
+        ui.post("/gesture", &format!("config replicas {replicas}"));
+        let update = ui.wait(|_| true);
+        (update["settings"]["replicas"].clone(), update["question"].as_str().map(str::to_owned))
+    };
+    assert_eq!(drag(3), (json!(3), None));
+    let (replicas, question) = drag(2);
+    assert_eq!(replicas, 3);
+    assert!(question.unwrap().contains("`put b 2 --consistency 3` and 1 later write would fail"));
+
+    ui.post("/confirm", "true");
+    assert_eq!(ui.wait(|_| true)["settings"]["replicas"], 2);
+}
+
+#[test]
+fn node_keeps_its_hue_whoever_comes_and_goes() {
+    let mut ui = Ui::start(&["--nodes", "7"]);
+    let changes = "removenode node2; addnode node2; removenode node7; addnode x; removenode node1";
+    ui.run(&format!("{changes}; addnode node7; addnode y; removenode node3"));
+
+    let mut hues = std::collections::BTreeMap::new();
+    for ring in ui.events.iter().filter(|event| event["type"] == "ring") {
+        for member in ring["members"].as_array().unwrap() {
+            let first = hues.entry(member[0].to_string()).or_insert(&member[2]);
+            assert_eq!(**first, member[2], "{member}");
+        }
+    }
+    assert_eq!(hues.len(), 9);
 }
 
 #[test]

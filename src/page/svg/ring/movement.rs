@@ -337,7 +337,9 @@ impl Change<'_> {
         }
         dot_legend(drawing, *zeros);
         if !staying.is_empty() {
-            drawing.text((203.0, 196.0), "minor right dim", "grey keys stay");
+            // One line would reach the beads at the bottom of the ring.
+            drawing.text((203.0, 180.0), "minor right dim", "grey keys");
+            drawing.text((203.0, 196.0), "minor right dim", "keep their primary");
         }
     }
 }

@@ -22,7 +22,7 @@ export function followAddress(count: number) {
   const request = () => {
     if (requested !== undefined) return;
     // This removes the number of a lesson that does not exist.
-    history.replaceState(history.state, "", addressOf(named()));
+    history.replaceState(null, "", addressOf(named()));
     if (named() === openLesson.peek()) return;
     requested = named();
     sendInPresent(requested === NONE ? "leave" : `lesson ${requested}`);
@@ -34,9 +34,9 @@ export function followAddress(count: number) {
     const number = openLesson.value;
     const address = addressOf(number);
     // At the start, an address without a lesson joins whatever kvsim has open.
-    if (isFirst && named() === NONE) history.replaceState(history.state, "", address);
+    if (isFirst && named() === NONE) history.replaceState(null, "", address);
     else if (isFirst || requested !== undefined) queueMicrotask(request);
-    else if (number !== named()) history.pushState(history.state, "", address);
+    else if (number !== named()) history.pushState(null, "", address);
     [isFirst, requested] = [false, undefined];
   });
   addEventListener("popstate", request);

@@ -1,6 +1,6 @@
 // The connection to kvsim: its stream of updates, and requests. A saved file has none.
 import { signal } from "@preact/signals";
-import type { ErrorReply, PastMoment, Pulse, Update } from "./recording";
+import type { ErrorReply, PastMoment, Pulse, SeenStep, Update } from "./recording";
 
 /** True if kvsim has ended, or is suspended. */
 export const gone = signal(false);
@@ -97,6 +97,6 @@ export async function ask<T>(path: string, body: string): Promise<T | undefined>
 /** Keeps inputs in order: a browser may reorder requests that it sends at the same time. */
 let queue: Promise<unknown> = Promise.resolve();
 
-export function enqueue(path: string, body?: string | number | boolean | PastMoment | null) {
+export function enqueue(path: string, body?: string | number | boolean | PastMoment | SeenStep | null) {
   queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
 }

@@ -1,12 +1,12 @@
 // What goes wrong in the sandbox: the clients' failures, and the keys without a quorum.
-import { computed } from "@preact/signals";
+import { computed, effect } from "@preact/signals";
 import { layer } from "./layers";
 import { type Cluster, isDown } from "./model/cluster";
 import type { Entry } from "./model/run";
-import { cluster, currentStep, data, isRewound, marks, run } from "./player";
-import { loaded } from "./scene";
+import { atEnd, cluster, currentStep, data, isRewound, marks, run } from "./player";
+import { givenScene, loaded } from "./scene";
 import { controls } from "./server";
-import { preview } from "./view";
+import { preview, replacedScene } from "./view";
 
 /** At two requests a second, a shorter span would often have no failure by chance. */
 export const RECENT_SECONDS = 5;
@@ -20,11 +20,28 @@ export const failures = computed(() => {
   return sum("errors") ? { failed: sum("errors"), all: sum("errors") + sum("ok"), error: client_error } : undefined;
 });
 
-/** The last request that has failed with messages to show, unless a fault has ended since. */
+/** The failure of the last command's own request, for as long as it is news. */
+export const ownFailure = computed(() => {
+  const { problem } = cluster.value;
+  const isRecent = problem && run.value.recording.virtual_us - problem.virtual_us < 3 * RECENT_SECONDS * 1e6;
+  return isRecent && problem.kind === "failed" && run.value.isTyped(problem) ? problem : undefined;
+});
+
+/** The last request that has failed with messages to show, or the user's own, unless a fault has ended since. */
 export const lastFailure = computed(() => {
-  const hasMessages = (mark: Entry<"mark">) => run.value.operationsOf(mark).some(({ messages }) => messages.length);
-  const last = marks.value.findLast((mark) => mark.kind === "heal" || (mark.kind === "failed" && hasMessages(mark)));
+  const isExplained = (mark: Entry<"mark">) =>
+    run.value.isTyped(mark) || run.value.operationsOf(mark).some(({ messages }) => messages.length);
+  const last = marks.value.findLast((mark) => mark.kind === "heal" || (mark.kind === "failed" && isExplained(mark)));
   return last?.kind === "failed" ? last : undefined;
+});
+
+// A join's picture has neither dead nodes nor errors, so it gives way to them once it has played.
+const hasTrouble = computed(() => atEnd.value && (!!failures.value || cluster.value.nodes.some(isDown)));
+const hidesTrouble = computed(
+  () => data.mode === "live" && !currentStep.value && givenScene.value === "movement" && hasTrouble.value,
+);
+effect(() => {
+  if (hidesTrouble.value) replacedScene.value = "movement";
 });
 
 /** True if a fault has ended since the last failure, whose error may describe that fault. */

@@ -106,10 +106,14 @@ const Page = () => (
   </>
 );
 
-/** The second half of a double click would repeat a button's action, reverse it, or hit the next step's button. */
-function ignoreSecondClick(click: MouseEvent) {
+/**
+ * A button that its own click disables has only `aria-disabled`, so that it keeps the focus. And the second half of a
+ * double click would repeat a button's action, reverse it, or hit the next step's button.
+ */
+function ignoreVoidClick(click: MouseEvent) {
+  const button = (click.target as Element).closest("button");
   const isSecond = click.detail > 0 && click.detail % 2 === 0;
-  if (!isSecond || !(click.target as Element).closest("button")) return;
+  if (!button || !(isSecond || button.ariaDisabled === "true")) return;
   click.preventDefault();
   click.stopPropagation();
 }
@@ -124,6 +128,6 @@ if (data.mode === "findings") {
   if (data.mode === "live") followAddress(data.lessons.length);
   effect(() => void (document.title = heading.value || "kvsim"));
   addEventListener("keydown", onKey);
-  addEventListener("click", ignoreSecondClick, { capture: true });
+  addEventListener("click", ignoreVoidClick, { capture: true });
   render(<Page />, root);
 }

@@ -36,14 +36,16 @@ export type PageData = { "mode": "saved", recordings: Array<Recording>, layers: 
 
 export type Panel = { title: string, subtitle: string, reason: string, strip: string, strip_size: [number, number], dial: string, flow: string, flow_size: [number, number] };
 
-export type PastMoment = { commands: number, virtual_us: number, line?: string, is_gesture: boolean, is_lagging: boolean };
+export type PastMoment = { commands: number, virtual_us: number, line?: string, is_gesture: boolean, is_fault: boolean };
 
 export type Preview = { settings: RingSettings, arcs: Arcs, dots: string, walk: Walk | null, copies: Array<[string, number]> };
 
 export type RingSettings = { vnodes: number, replicas: number, read: number, write: number };
 
+export type SeenStep = { title: string, step: number };
+
 export type TaskStatus = { text: string, status: string, is_done: boolean, choice?: number };
 
-export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, offers_undo: boolean, has_next_lesson: boolean, file_lesson?: FileLesson, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, traffic_caveats: Array<string>, client_error?: string };
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'solved' | 'end', lesson_number?: number, steps_ahead: number, allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, seen_step?: number, has_next_lesson: boolean, file_lesson?: FileLesson, solved: Array<number>, settings?: RingSettings, data_dir?: string, free_key: string, question?: string, notice?: string, can_undo: boolean, can_redo: boolean, can_go_back: boolean, inputs: number, outcome: InputOutcome, client_rate?: number, traffic: Array<TrafficSecond>, traffic_caveats: Array<string>, client_error?: string };
 
 export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

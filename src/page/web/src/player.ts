@@ -35,8 +35,6 @@ export const steps = computed(() =>
   (data.mode === "saved" ? commands.value.length : lesson.value) ? stepsOf(pace.value) : [],
 );
 export const currentStep = computed((): Step | undefined => steps.value[stepNumber.value]);
-const hasSteps = computed(() => steps.value.length > 0);
-const title = computed(() => run.value.recording.title);
 /** True while the question or the exercise on screen waits for the reader. */
 export const isStepOpen = computed(() => {
   const paragraph = currentStep.value?.paragraph;
@@ -102,15 +100,6 @@ export function openStep(number: number, plays = true) {
   });
 }
 
-/** The step that the tab has shown last of each lesson, by title. The history brings one through a reload. */
-const reloaded: { title: string; step: number } | null = history.state;
-const lastSteps = new Map(reloaded ? [[reloaded.title, reloaded.step]] : []);
-effect(() => {
-  if (data.mode !== "live" || !hasSteps.value) return;
-  lastSteps.set(title.value, stepNumber.value);
-  history.replaceState({ title: title.value, step: stepNumber.value }, "");
-});
-
 const progressOf = ({ run }: Pace) => run.all("say", "question", "exercise", "choice").length;
 
 /** Takes an update from the server. The first one is shown at its end, and a new lesson at its first step. */
@@ -125,9 +114,9 @@ export function receive(update: Update) {
     if (!update.speed) lastPulse.value = undefined;
     lesson.value = update.lesson;
     if (steps.value.length && (renamed || !currentStep.value || progressOf(next) < progressOf(old))) {
-      // A lesson that was left returns to its step, and a new tab continues after the student's last answer.
+      // A lesson that was left returns to its step. Any other continues after the student's last answer.
       const done = steps.value.findLastIndex((step) => lastOf(step, "choice") ?? lastOf(step, "solved"));
-      const left = renamed ? lastSteps.get(update.title) : undefined;
+      const left = renamed ? update.seen_step : undefined;
       if (left !== undefined && steps.value[left]) openStep(left, false);
       else openStep(Math.max(0, done), done < 0);
     } else if (data.mode === "watch" || !old.run.events.length || renamed) toEnd();

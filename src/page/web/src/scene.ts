@@ -5,7 +5,7 @@ import { acknowledgements, type Entry, type Operation } from "./model/run";
 import { Load } from "./model/load";
 import { cluster, currentStep, data, index, run } from "./player";
 import type { KeyReplicas, Layers, SceneName } from "./recording";
-import { chosenKey, draft, openNode, preview, replacedScene, stable } from "./view";
+import { chosenKey, draft, openNode, preview, replacedScene, side, stable } from "./view";
 
 /** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
 export function loaded<T>(compute: () => T | undefined | typeof LOADING) {
@@ -126,7 +126,9 @@ export const typedKeys = stable((): KeyReplicas[] => {
 
 /** Returns the scene of a session without a lesson's directions. */
 function sessionScene(): SceneName {
-  const { scene, nodes, asked } = cluster.value;
+  const { scene, nodes, asked, command, moved } = cluster.value;
+  // A live page is there to act on the cluster, which the picture of a join hides.
+  if (scene === "movement" && data.mode === "live" && (command?.index ?? 0) > moved!.index) return "ring";
   // The sandbox has its strip for the traffic.
   if (scene === "load" && data.mode === "live" && !currentStep.value) return "ring";
   // The ring of a single node says nothing, unless it was asked for or the node's queue matters.
@@ -148,6 +150,7 @@ export const givenScene = computed((): SceneName => {
 export const scene = computed((): Scene => {
   if (draft.value) return "preview";
   if (clicked.value) return "inside";
+  if (side.value && givenScene.value === "movement") return "ring";
   if (chosenKey.value || replacedScene.value === givenScene.value) return "ring";
   return givenScene.value;
 });

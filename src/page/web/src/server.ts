@@ -30,7 +30,18 @@ import {
   viewpoint,
 } from "./player";
 import type { Completion, OtherRing, Preview, Update } from "./recording";
-import { chosenKey, replacedScene, draft, openNode, panel, preview, reducedMotion, resetView, side } from "./view";
+import {
+  chosenKey,
+  replacedScene,
+  draft,
+  openNode,
+  panel,
+  preview,
+  reducedMotion,
+  resetView,
+  side,
+  stable,
+} from "./view";
 
 export const controls = signal<Partial<Update>>({});
 /** The handout that the session has started with, even while it is not open. */
@@ -54,6 +65,11 @@ export function follow() {
   });
   effect(() => {
     if (reducedMotion.value) move({ type: "stopTime" });
+  });
+  // kvsim keeps the place in each lesson, also for its next start.
+  const seen = stable(() => currentStep.value && { title: run.value.recording.title, step: stepNumber.value });
+  effect(() => {
+    if (seen.value) enqueue("/step", seen.value);
   });
   // The cluster's time runs at the speed of the playback.
   effect(() => {
@@ -99,7 +115,6 @@ function finish(awaited: Awaited, { title, outcome }: Update) {
       // The next drag may have begun meanwhile.
       if (draft.value?.vnodes === awaited.vnodes && draft.value.replicas === awaited.replicas)
         draft.value = preview.value = undefined;
-      replacedScene.value = "movement";
       toEnd();
       // The replay lacks commands such as `where`.
       if (cluster.value.key !== awaited.key) chosenKey.value = awaited.key;
@@ -126,6 +141,12 @@ export const target = computed(() =>
   past.value ? cluster.value : clusterAt(pace.value, run.value.events.length - 1, false),
 );
 
+/** True if a fault strikes at the moment shown. After Pause it does, unless that would drop a command or saved data. */
+export const strikesPast = computed(() => {
+  if (viewpoint.value.mode !== "paused") return !!past.value;
+  return shownMoment.value?.commands === commands.value.length && !controls.value.data_dir;
+});
+
 function prepare(line: string) {
   history.push(line);
   chosenKey.value = "";
@@ -147,18 +168,21 @@ export function send(line: string, { isGesture = false } = {}) {
   continueHere(line, { isGesture });
 }
 
-/** Causes a fault at the moment on screen, even if that is only slow motion. kvsim drops no command for it. */
+/** Runs the line of a fault's button. */
 export function strike(line: string) {
   endVisit();
-  if (past.value || !shownMoment.value) return send(line);
+  if (!strikesPast.value) return send(line);
   prepare(line);
-  continueHere(line);
+  continueHere(line, { isFault: true });
 }
+
+const LEAVES_LESSON = /^\s*(leave|lesson\s+\S+)\s*$/i;
 
 /** Runs a line that is meant for the lesson, and not for its cluster. */
 export function sendInPresent(line: string, { isGesture = false } = {}) {
   prepare(line);
-  if (!viewpoint.value.awaited) toEnd();
+  // A lesson that is left keeps the step on screen.
+  if (!viewpoint.value.awaited && !(lesson.value && LEAVES_LESSON.test(line))) toEnd();
   enqueue(isGesture ? "/gesture" : "/command", line);
 }
 
@@ -187,8 +211,8 @@ export function changeChoice(task: number, letter: string) {
   move({ type: "await", awaited: { type: "step", title: run.value.recording.title, number: stepNumber.value } });
 }
 
-export function continueHere(line?: string, { isGesture = false } = {}) {
-  enqueue("/continue", { ...shownMoment.value!, line, is_gesture: isGesture, is_lagging: !past.value });
+export function continueHere(line?: string, { isGesture = false, isFault = false } = {}) {
+  enqueue("/continue", { ...shownMoment.value!, line, is_gesture: isGesture, is_fault: isFault });
   batch(() => {
     const from = viewpoint.value.mode;
     // The picture must not run on into what kvsim is about to drop.

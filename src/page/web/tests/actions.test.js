@@ -21,21 +21,84 @@ async function settle(page) {
   await shows(page, ".command", line);
 }
 
-for (const isPaused of [false, true])
-  pageTest(`Power acts at the moment shown, ${isPaused ? "after Pause" : "in slow motion"}`, async (page, t) => {
-    await openUi(page, t, "--latency", "100ms");
-    const start = await clock(page);
-    await beginSlowly(page, "put color blue");
-    if (isPaused) await button(page, "Pause").click();
-    await button(page, "kill node3").click();
-    await shows(page, ".notice", "Continued from");
-    // The put needs a round trip of 200 ms.
-    assert.ok((await timeOf(page, "kill node3")) < start + 0.2);
+pageTest("after Pause, Power acts at the moment shown, and says so", async (page, t) => {
+  await openUi(page, t, "--latency", "100ms");
+  const start = await clock(page);
+  await beginSlowly(page, "put color blue");
+  await button(page, "Pause").click();
+  await button(page, "kill node3 at the moment shown").click();
+  await shows(page, ".notice", "Continued from");
+  // The put needs a round trip of 200 ms.
+  assert.ok((await timeOf(page, "kill node3")) < start + 0.2);
+  await shows(page, ".answer", "Stored on node2 and node1");
 
-    await button(page, "Undo").click();
-    await shows(page, ".answer", "Stored on");
-    assert.deepEqual(await commands(page), ["put color blue"]);
+  await button(page, "Undo").click();
+  await page.locator(".command", { hasText: "kill" }).waitFor({ state: "detached" });
+  assert.deepEqual(await commands(page), ["put color blue"]);
+});
+
+/** Each kind of button that causes a fault, with the start of its command. */
+const FAULTS = {
+  "kill node3": (page) => page.locator('.power[aria-label^="kill node3"]').click(),
+  "pause node3": async (page) => {
+    await node(page, "node3").click();
+    await page.getByRole("button", { name: /^pause node3/ }).click();
+    await button(page, "Close").click();
+  },
+  "partition node3": async (page) => {
+    await button(page, "Cut the network").click();
+    await node(page, "node3").click();
+    await page.getByRole("button", { name: /^partition node3/ }).click();
+  },
+};
+
+for (const [line, outcome] of [
+  ["put fruit kiwi", /Stored on|KV-E20/],
+  ["del fruit", /Deleted|KV-E20/],
+  ["addnode node4", /Node added|KV-E/],
+])
+  pageTest(`no fault at any moment undoes \`${line}\``, async (page, t) => {
+    // The picture moves only when the test says so.
+    await page.clock.install();
+    await openUi(page, t);
+    await page.clock.pauseAt(Date.now() + 2_000);
+    let trials = 0;
+    for (const [fault, click] of Object.entries(FAULTS))
+      for (let moment = 0; moment < 10; moment++) {
+        await type(page, `reset --yes; put fruit trial${++trials}`);
+        await shows(page, ".command", `trial${trials}`);
+        await type(page, line);
+        await shows(page, ".current .answer", outcome);
+        for (let frames = 0; frames <= moment; frames++) await page.clock.fastForward(frames ? 170 : 20);
+        if (await button(page, "Show the ring").count()) await button(page, "Show the ring").click();
+        const isPaused =
+          (trials + Math.floor((trials - 1) / 10)) % 2 === 0 && (await button(page, "Pause").count()) > 0;
+        if (isPaused) await button(page, "Pause").click();
+
+        await click(page);
+        await shows(page, ".command", fault);
+        const where = `${fault} at moment ${moment}, ${isPaused ? "paused" : "playing"}`;
+        assert.deepEqual(
+          (await commands(page)).filter((it) => it === line),
+          [line],
+          where,
+        );
+        const [, after] = (await page.innerText(".transcript")).split(line);
+        assert.match(isPaused ? after : after.split(fault)[0], outcome, where);
+      }
   });
+
+pageTest("a button that the present has overtaken only brings the picture up to date", async (page, t) => {
+  await openUi(page, t);
+  await page.getByLabel("Speed").selectOption("0.25");
+  await type(page, "kill node1; put a 1; put b 2; restart node1");
+  await shows(page, ".command", "restart node1");
+  await page.locator('.power[aria-label="restart node1"]').click();
+  await page.locator(".node.down").waitFor({ state: "detached" });
+  await settle(page);
+  assert.equal(await page.locator(".answer.error").count(), 0);
+  assert.equal((await commands(page)).filter((line) => line.includes("node1")).length, 2);
+});
 
 pageTest("Cut acts at the moment shown", async (page, t) => {
   await openUi(page, t, "--latency", "100ms");
@@ -44,18 +107,20 @@ pageTest("Cut acts at the moment shown", async (page, t) => {
   await button(page, "Pause").click();
   await button(page, "Cut the network").click();
   await node(page, "node1").click();
-  await button(page, "partition node1 | node2,node3").click();
+  await button(page, "partition node1 | node2,node3 at the moment shown").click();
   await shows(page, ".notice", "Continued from");
   assert.ok((await timeOf(page, "partition")) < start + 0.2);
 });
 
-for (const [why, line, ...args] of [
-  ["a later command", "put color blue; put size 9"],
-  ["a data directory", "put color blue", "--data-dir", "power"],
+for (const [why, line, isPaused, ...args] of [
+  ["slow motion alone", "put color blue", false],
+  ["a later command", "put color blue; put size 9", true],
+  ["a data directory", "put color blue", true, "--data-dir", "power"],
 ])
-  pageTest(`Power acts in the present because of ${why}`, async (page, t) => {
+  pageTest(`Power acts in the present with ${why}`, async (page, t) => {
     await openUi(page, t, ...args);
     await beginSlowly(page, line);
+    if (isPaused) await button(page, "Pause").click();
     await button(page, "kill node3").click();
     await shows(page, ".answer", "node3 is down");
     assert.deepEqual(await commands(page), [...line.split("; "), "kill node3"]);
@@ -63,7 +128,7 @@ for (const [why, line, ...args] of [
     assert.equal(await page.locator(".notice").count(), 0);
   });
 
-pageTest("a kill while the intents are drawn solves the lesson on transactions", async (page, t) => {
+pageTest("a kill in a pause while the intents are drawn solves the lesson on transactions", async (page, t) => {
   await page.emulateMedia({ reducedMotion: "reduce" });
   await openUi(page, t);
   await type(page, "lesson 17; c");
@@ -72,6 +137,7 @@ pageTest("a kill while the intents are drawn solves the lesson on transactions",
   await page.emulateMedia({ reducedMotion: "no-preference" });
   await button(page, "commit").click();
   await page.locator(".commit .intent").first().waitFor();
+  await button(page, "Pause").click();
   await page.locator(".power").click();
   await shows(page, ".verdict", "Solved");
 });
@@ -80,7 +146,7 @@ pageTest("after Pause a command runs in the present, and a read in the past drop
   await openUi(page, t);
   await beginSlowly(page, "put color blue");
   await button(page, "Pause").click();
-  assert.equal(await page.locator(".notice").count(), 0);
+  assert.equal(await page.locator(".notice", { hasText: "drops" }).count(), 0);
   await button(page, "get color").click();
   await shows(page, ".answer", /^blue/);
 

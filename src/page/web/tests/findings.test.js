@@ -32,3 +32,14 @@ pageTest("the transcript shows plots as pictures, saved and live", async (page, 
   await page.keyboard.press("Enter");
   await assertPlots(page);
 });
+
+pageTest("a wide sweep shows all its measures, and its commands as code", async (page) => {
+  await page.setViewportSize({ width: 1280, height: 800 });
+  const script = "clients --rate 500 --for 1s; advance 2s";
+  await page.goto(save("sweep", "--vary", "nodes", "1", "2", "3", "4", "5", "--capacity", "2000", "-c", script));
+  const tables = page.locator("figure:has(table)");
+  assert.ok(await tables.evaluateAll((all) => all.every((it) => it.scrollWidth <= it.clientWidth)));
+  assert.ok((await tables.first().locator("tbody tr").count()) > 8);
+  await shows(page, ".note code", "balance");
+  assert.doesNotMatch(await page.innerText("main"), /`/);
+});

@@ -1,5 +1,6 @@
 // The lessons as a course: each step, each exercise by mouse, and the first lesson by keyboard.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { assertAccessible, button, layer, node, openUi, pageTest, serve, shows, type, write } from "./browser.js";
 
@@ -76,6 +77,117 @@ pageTest("every lesson is solved without typing, and the list shows it", async (
   }
   await shows(page, ".lessons[open]", /The end of the course.*solved 20 of 20 lessons.Next,/);
   await assertAccessible(page);
+});
+
+/** Playback is four times as fast as the real time. */
+const GAPS = [0, 0.5, 1.5, 3];
+
+for (const lessons of [LESSONS.slice(0, 7), LESSONS.slice(7, 14), LESSONS.slice(14)])
+  pageTest(`from "${lessons[0].title}" on, buttons solve each lesson however fast they follow`, async (page, t) => {
+    await openUi(page, t);
+    for (const { title, solutions } of lessons) {
+      await start(page, title);
+      for (const solution of solutions) {
+        await continueTo(page, "Exercise");
+        for (const gap of GAPS) {
+          for (const line of solution) {
+            const isRun = page.waitForResponse(/\/(command|continue)/);
+            await button(page.locator(".step-text"), line).click();
+            await isRun;
+            if (line !== solution.at(-1)) await page.waitForTimeout(gap * 250);
+          }
+          await shows(page, ".verdict", "Solved");
+          if (gap === GAPS.at(-1)) break;
+          await button(page, "Start over").click();
+          await page.locator(".verdict").waitFor({ state: "detached" });
+        }
+        await next(page);
+      }
+    }
+  });
+
+pageTest("a lesson that is left before its first question keeps the step that was seen", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "The cache");
+  await start(page, "The ring");
+  await next(page);
+  const isAtStep = async (title, step) => {
+    await shows(page, "h1", title);
+    assert.equal(await kindOfStep(page), `Step ${step}`);
+  };
+
+  await page.goBack();
+  await isAtStep("The cache", 1);
+  await page.goForward();
+  await isAtStep("The ring", 2);
+  await start(page, "The cache");
+  await isAtStep("The cache", 1);
+  await page.reload();
+  await isAtStep("The cache", 1);
+  await start(page, "The ring");
+  await isAtStep("The ring", 2);
+  await page.keyboard.press("/");
+  await type(page, "leave");
+  await page.locator("main.live").waitFor();
+  await start(page, "The ring");
+  await isAtStep("The ring", 2);
+});
+
+pageTest("after a restart of kvsim, a lesson opens at its chapter and step", async (page, t) => {
+  await page.emulateMedia({ reducedMotion: "reduce" });
+  const file = write("two.kvsim", `# chapter: First\n#: Zero.\n${PACED}`);
+  let server;
+  async function restart() {
+    // kvsim has the step once it answers a later input.
+    if (server) await page.evaluate(() => fetch(`/save${location.search}`, { method: "POST" }));
+    if (server) await Promise.all([once(server, "exit"), server.kill()]);
+    const started = await serve(t, "ui", "--no-open", file);
+    server = started.server;
+    await page.goto(started.url);
+  }
+  const isSeen = (step) => page.waitForResponse((it) => it.request().postData()?.endsWith(`"step":${step}}`));
+
+  await restart();
+  await button(page, "Next lesson").click();
+  await shows(page, ".paragraph", "One.");
+  await Promise.all([isSeen(1), next(page)]);
+  await restart();
+  await shows(page, ".paragraph", "Two.");
+
+  await continueTo(page, "Exercise");
+  await button(page, "put a 2").click();
+  await page.locator(".goals .met").waitFor();
+  await restart();
+  await shows(page, ".paragraph", "Kill another.");
+  assert.deepEqual(await goals(page), ["not met", "not met"]);
+});
+
+pageTest("the goodput beside a goal is the one that the goal measures", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Retries");
+  await continueTo(page, "Exercise");
+  for (const line of LESSONS.at(-1).solutions[0]) await button(page, line).click();
+  await verdict(page);
+  await next(page);
+  await page.keyboard.press("/");
+  const shown = Number(await page.textContent(".goodput b"));
+  const answers = await page.locator(".transcript .answer", { hasText: "per second" }).allTextContents();
+  assert.equal(shown, Number(/(\d+) (?:successes )?per second/.exec(answers.at(-1))[1]));
+  assert.ok(shown >= 65);
+});
+
+pageTest("on a phone, a move plays in sight, and a finger fits each control", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Clocks");
+  await page.setViewportSize({ width: 390, height: 700 });
+  await continueTo(page, "Exercise");
+  await button(page, "skew node3 -300ms").click();
+  await shows(page, '.node[title^="node3,"]', "-300ms");
+  const [card, buttons] = await Promise.all([node(page, "node3"), page.locator("nav")].map((it) => it.boundingBox()));
+  assert.ok(card.y + card.height <= buttons.y);
+
+  const sizes = (all) => all.map((it) => it.getBoundingClientRect()).map((it) => Math.min(it.width, it.height));
+  assert.ok(Math.min(...(await page.locator("button:visible, input:visible").evaluateAll(sizes))) >= 23.9);
 });
 
 /** Returns the texts of the picture that are cut off, or crossed by a wire. Runs in the page. */
@@ -259,27 +371,25 @@ pageTest("with reduced motion, a step shows its finished picture at once", async
   await page.waitForFunction(() => document.getAnimations().some(({ effect }) => effect.target.matches(".tile.row0")));
 });
 
-pageTest(
-  "Undo takes back a read, also after a reload, and is offered after more moves than the solution has",
-  async (page, t) => {
-    await openCourse(page, t);
-    await start(page, "The cache");
-    await continueTo(page, "Exercise");
-    assert.ok(await button(page, "Undo").isDisabled());
-    await button(page, "get d").click();
-    await shows(page, ".goals .met", "d is in the cache");
-    assert.equal(await page.locator(".offer").count(), 0);
-    for (const line of ["get b", "get c"]) await button(page, line).click();
-    await shows(page, ".offer", "undo your last move, or start over");
+pageTest("Undo takes back a read, also after a reload, and keeps the focus when nothing is left", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "The cache");
+  await continueTo(page, "Exercise");
+  assert.ok(await button(page, "Undo").isDisabled());
+  await button(page, "get d").click();
+  await shows(page, ".goals .met", "d is in the cache");
+  for (const line of ["get b", "get c"]) await button(page, line).click();
+  await button(page, "Hint").click();
+  await shows(page, ".verdict", "Undo takes back your last move, and Start over");
 
-    await page.reload();
-    for (let moves = 3; moves > 0; moves--) await button(page, "Undo").click();
-    await shows(page, ".goals .met", "a is in the cache");
-    for (const line of ["get c", "get a", "get d"]) await button(page, line).click();
-    await verdict(page);
-    assert.equal(await page.textContent(".verdict"), "Solved.");
-  },
-);
+  await page.reload();
+  for (let moves = 3; moves > 0; moves--) await button(page, "Undo").click();
+  await shows(page, '[aria-disabled="true"]:focus', "Undo");
+  await shows(page, ".goals .met", "a is in the cache");
+  for (const line of ["get c", "get a", "get d"]) await button(page, line).click();
+  await verdict(page);
+  assert.equal(await page.textContent(".verdict"), "Solved.");
+});
 
 pageTest("Back, Forward and a click on the open lesson keep its answers and moves", async (page, t) => {
   await openCourse(page, t);
@@ -319,6 +429,7 @@ pageTest("a solution that was shown earns no tick, and the lesson can be taken a
   await shows(page, ".verdict", "To solve the exercise yourself, start over.");
   await next(page);
   assert.equal(await page.locator(".lessons small").count(), 0);
+  await shows(page, ".unsolved", "stays unsolved");
 
   await button(page, "Take the lesson again").click();
   await shows(page, ".step-text h2", "Step 1");

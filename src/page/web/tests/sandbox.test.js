@@ -1,6 +1,6 @@
 // The sandbox of `kvsim ui`: its traffic, its running time, and looking at its past.
 import assert from "node:assert/strict";
-import { assertAccessible, button, commands, openUi, pageTest, serve, shows, timeLine, type } from "./browser.js";
+import { assertAccessible, button, commands, node, openUi, pageTest, serve, shows, timeLine, type } from "./browser.js";
 
 const OPENING = ["clients --rate 2 --keys 5"];
 
@@ -204,7 +204,7 @@ pageTest("Undo brings back what a change in the past has dropped, while time run
   await openSandbox(page, t);
   await type(page, "kill node2; restart node2");
   await button(page, "node2 is killed").click();
-  await button(page, "kill node3").click();
+  await button(page, "kill node3 at the moment shown").click();
   await shows(page, ".notice", "dropped 1 later command");
   await timePasses(page, 2);
   await button(page, "Undo").click();
@@ -235,5 +235,82 @@ pageTest("a look or a typo in the past keeps the future", async (page, t) => {
     await shows(page, ".command", line);
     assert.deepEqual(await commands(page), lines);
     assert.equal(await page.locator(".node.down").count(), 1);
+  }
+});
+
+pageTest("the ring's label of a client's key finds that key", async (page, t) => {
+  await openSandbox(page, t);
+  await page.fill("#key", "kvsim:client:2");
+  await shows(page, ".caption h2", "key 2 belongs on");
+  const walk = await page.getAttribute(".caption h2", "title");
+  await page.fill("#key", "apple");
+  await shows(page, ".caption h2", "apple belongs on");
+  await page.fill("#key", "key 2");
+  await shows(page, ".caption h2", "key 2 belongs on");
+  assert.equal(await page.getAttribute(".caption h2", "title"), walk);
+});
+
+pageTest("Why? explains the user's own failure, and not an older one of the clients", async (page, t) => {
+  await openSandbox(page, t, "--nodes", "3");
+  await type(page, "kill node1; kill node2; advance 10s");
+  await shows(page, ".caption h2", "failed in the last");
+  await page.getByLabel("Speed").selectOption("1");
+  await type(page, "put fruit kiwi");
+  await shows(page, ".answer.error", "KV-E201");
+  await timeLine(page).press("End");
+  await timePasses(page, 0.5);
+  await button(page, "Why?").click();
+  await shows(page, ".panel h2", "of fruit");
+});
+
+pageTest("a join's picture gives way to any later action, and to a dead node", async (page, t) => {
+  await openUi(page, t);
+  const join = async (line) => {
+    await type(page, line);
+    await page.locator(".movement").waitFor();
+  };
+  await join("fill 100; addnode node4");
+  await button(page, "Cut the network").click();
+  await node(page, "node4").waitFor();
+  await button(page, "Cancel").click();
+  await type(page, "nodes");
+  await node(page, "node4").waitFor();
+
+  await join("kill node1; addnode node5");
+  await page.locator(".node.down").waitFor();
+  await button(page, "Show the keys that moved").waitFor();
+});
+
+pageTest("a new answer can be read whole, beside an open panel", async (page, t) => {
+  await openUi(page, t);
+  await page.setViewportSize({ width: 1366, height: 650 });
+  const put = (value, via) => `put a ${value} --via ${via} --consistency one`;
+  await type(page, `fill 100; partition node1; ${put("left", "node1")}; ${put("right", "node2")}`);
+  await node(page, "node1").click();
+  for (const [line, text] of [
+    ["heal", "Hidden by"],
+    ["show", "primaries"],
+  ]) {
+    await type(page, line);
+    await shows(page, ".answer", text);
+    const answer = page.locator(".answer", { hasText: text });
+    const [inner, outer] = await Promise.all([answer, page.locator(".transcript")].map((it) => it.boundingBox()));
+    assert.ok(inner.y >= outer.y - 1 && inner.y + inner.height <= outer.y + outer.height + 1, line);
+    assert.ok(await answer.locator("pre").evaluateAll((all) => all.every((it) => it.scrollWidth <= it.clientWidth)));
+  }
+});
+
+pageTest("a slider loses no quick key press", async (page, t) => {
+  await openSandbox(page, t);
+  // Each answer then arrives between two presses.
+  await page.route(/\/gesture/, (route) => setTimeout(() => route.continue(), 150));
+  for (const [name, keys, text] of [
+    ["traffic", "Right Right Right Right Left", "20/s"],
+    ["W", "Right Left Left", "1"],
+  ]) {
+    const input = page.getByRole("slider", { name, exact: true });
+    for (const key of keys.split(" ")) await input.press(`Arrow${key}`, { delay: 70 });
+    await settle(page);
+    assert.equal(await input.getAttribute("aria-valuetext"), text);
   }
 });

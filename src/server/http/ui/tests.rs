@@ -14,6 +14,7 @@ fn page_types_are_up_to_date() {
         Completion,
         ErrorReply,
         PastMoment,
+        SeenStep,
         OtherRing,
     )>(
         concat!(env!("CARGO_MANIFEST_DIR"), "/src/page/web/src/messages.ts"),

@@ -149,14 +149,13 @@ function chooseFeatured(run: Run): Set<Entry> {
     for (const event of run.all("moved")) featured.add(event);
   // src/page/layers.rs saves the walks of as many requests and marks.
   let allow = quota();
-  const isTyped = (mark: Entry<"mark">) => run.operationsOf(mark)[0]?.start.sample === false;
   let [inBulk, hasClients] = [false, false];
   for (const event of run.all("command", "answer", "clients", "start", "mark")) {
     if (event.type === "command") [allow, inBulk] = [quota(), isBulk(event)];
     else if (event.type === "answer") inBulk = false;
     else if (event.type === "clients") hasClients = event.running;
     // The curve shows the failures of the clients, and it would stand still while one of their requests is played.
-    else if (hasClients && event.type === "mark" && isProblem(event) && !isTyped(event)) {
+    else if (hasClients && event.type === "mark" && isProblem(event) && !run.isTyped(event)) {
       if (event.kind !== "failed" && allow(event.kind, 1)) featured.add(event);
     } else if (inBulk && !(event.type === "mark" && isProblem(event))) continue;
     else if (event.type === "start" && !event.sample && allow("start", 3)) featured.add(event);

@@ -114,6 +114,11 @@ export class Run {
     return this.all("record").some((record) => record.key === key);
   }
 
+  /** Returns true for a mark of a command's own request, and not of the simulated clients. */
+  isTyped(mark: Entry<"mark">): boolean {
+    return this.operationsOf(mark)[0]?.start.sample === false;
+  }
+
   operationsOf(mark: Entry<"mark">): Operation[] {
     return mark.ops.flatMap((op) => this.operations.get(op) ?? []);
   }

@@ -22,8 +22,11 @@ export function cut(text: string, columns: number): string {
 export const shorten = (text: string, columns: number) =>
   RIGHT_TO_LEFT.test(text) ? `\u2068${cut(text, columns)}\u2069` : cut(text, columns);
 
-const CLIENT_KEY = /^kvsim:client:/;
+const CLIENT_PREFIX = "kvsim:client:";
+const CLIENT_KEY = new RegExp(`^${CLIENT_PREFIX}`);
 export const isClientKey = (key: string) => CLIENT_KEY.test(key);
+/** Reverses `keyLabel`. */
+export const clientKey = (label: string) => label.replace("key ", CLIENT_PREFIX);
 
 /** Like `shorten`. The keys of simulated clients differ only after their prefix, so it is omitted. */
 export const keyLabel = (key: string, columns = Infinity) => shorten(key.replace(CLIENT_KEY, "key "), columns);

@@ -1,5 +1,6 @@
 // Commands by mouse.
 import { computed, useSignal } from "@preact/signals";
+import { actsInPast, isPossible, showPicture } from "../buttons";
 import { gone } from "../connection";
 import { layer, LOADING } from "../layers";
 import { isDown } from "../model/cluster";
@@ -37,7 +38,7 @@ export function Scenarios() {
   // The faults need a quorum without one of the replicas.
   const [first, second, spare] = holders.value ?? [];
   // Another fault would change the outcome that a title promises.
-  const { nodes, network } = cluster.value;
+  const { nodes, network } = target.value;
   const hasFault = nodes.some((node) => isDown(node) || node.state === "paused") || !!network?.partitions.length;
   // A scenario overwrites none of the user's keys.
   const key = controls.value.free_key;
@@ -56,9 +57,12 @@ export function Scenarios() {
       <p>Choose a scenario to begin with:</p>
       {Object.entries(scenarios).map(([title, line]) => (
         <button
-          disabled={gone.value || hasFault}
+          aria-disabled={gone.value || hasFault}
           title={hasFault ? "A scenario needs all nodes up and connected" : undefined}
-          onClick={() => send(stop + line, { isGesture: true })}
+          onClick={() => {
+            showPicture();
+            send(stop + line, { isGesture: true });
+          }}
         >
           {title}
         </button>
@@ -77,15 +81,6 @@ export function unusedName(): string {
   return `node${number}`;
 }
 
-/** A node cannot join twice, die twice, or restart while it is up. */
-function isPossible(line: string): boolean {
-  const [command, name] = line.split(" ");
-  const node = cluster.value.nodes.find((node) => node.name === name);
-  if (!node) return true;
-  if (command === "kill" || command === "restart") return isDown(node) === (command === "restart");
-  return command !== "addnode";
-}
-
 /** Returns a write of a new value to the key in focus, and a read of it. */
 export function requests(): string[] {
   // The text of a long key is cut.
@@ -99,7 +94,7 @@ function commandLines(): string[] {
   const lines = [...requests(), "advance 1s"];
   // An exercise leaves room for these, and a student should not have to find them in a node's panel.
   if (controls.value.allowed) {
-    for (const node of cluster.value.nodes)
+    for (const node of target.value.nodes)
       lines.push(`${isDown(node) ? "restart" : "kill"} ${node.name}`, `removenode ${node.name}`);
   }
 
@@ -109,10 +104,12 @@ function commandLines(): string[] {
 /** An exercise that spells out its commands gets no other buttons. */
 const isGeneric = (line: string) => isOffered(line) && !spelledOut.value.some((form) => form.includes(" "));
 
+const metBy = (line: string) => (actsInPast(line) ? cluster.value : target.value);
+
 export function Actions() {
   const latency = useSignal(false);
   const buttons = (lines: string[]) =>
-    lines.map((line) => <CommandButton key={line} line={line} disabled={!isPossible(line)} />);
+    lines.map((line) => <CommandButton line={line} disabled={!isPossible(line, metBy(line))} />);
   const hasCommands = !!lesson.value || showsMore.value;
   const hasScenarios = !lesson.value && !isUntouched.value && !controls.value.data_dir;
   if (!hasCommands && !hasScenarios) return null;

@@ -1,4 +1,4 @@
-// An answer. kvsim writes it for a terminal of 80 columns, and the page has fewer: sentences wrap, but tables must not.
+// An answer. kvsim fits its drawings to the transcript. Sentences wrap here, but tables must not.
 import { classes, words } from "./parts";
 
 const HAS_COLUMNS = /\S {2,}\S|^ {2,}\S/;

@@ -1,7 +1,7 @@
 // The result of a sweep, or the verdict on a history. src/page/svg/plots.rs draws the plots.
 import type { Column, FindingsPage, PlotImage } from "../recording";
 import { ThemeButton } from "./Header";
-import { classes } from "./parts";
+import { classes, Prose } from "./parts";
 
 export function Findings({ command, headline, columns, plots, remarks }: FindingsPage) {
   return (
@@ -14,14 +14,20 @@ export function Findings({ command, headline, columns, plots, remarks }: Finding
       </header>
       <main class="findings">
         <code class="note">{command}</code>
-        <h2>{withUnits(headline)}</h2>
-        {columns.length > 0 && <Table columns={columns} />}
+        <h2>
+          <Prose text={withUnits(headline)} />
+        </h2>
+        {tablesOf(columns).map((table) => (
+          <Table columns={table} />
+        ))}
         {plots.map((plot) => (
           <Figure {...plot} />
         ))}
         <div class="note">
           {remarks.map((remark) => (
-            <p>{withUnits(remark)}</p>
+            <p>
+              <Prose text={withUnits(remark)} />
+            </p>
           ))}
         </div>
       </main>
@@ -38,6 +44,30 @@ export const Figure = ({ title, svg }: PlotImage) => (
     <img alt={`Plot: ${title}`} src={`data:image/svg+xml,${encodeURIComponent(svg)}`} />
   </figure>
 );
+
+/** So many characters fit across the page. */
+const MAX_WIDTH = 100;
+const FEW_COLUMNS = 4;
+const widthOf = (columns: Column[]) =>
+  columns.reduce((sum, { heading, cells }) => sum + 2 + Math.max(...[heading, ...cells].map((it) => it.length)), 0);
+
+/** Splits a table of many measures that is too wide into several, which each have all measures. */
+function tablesOf(columns: Column[]): Column[][] {
+  if (columns.length <= FEW_COLUMNS || widthOf(columns) <= MAX_WIDTH) return columns.length ? [columns] : [];
+  const [names, first, ...others] = transposed(columns);
+  const tables = [[names, first]];
+  for (const column of others) {
+    if (widthOf([...tables.at(-1)!, column]) > MAX_WIDTH) tables.push([names]);
+    tables.at(-1)!.push(column);
+  }
+  return tables;
+}
+
+/** Gives each measure a row. */
+const transposed = ([first, ...others]: Column[]): Column[] => [
+  { heading: first.heading, cells: others.map(({ heading }) => heading), has_words: true },
+  ...first.cells.map((heading, row) => ({ heading, cells: others.map(({ cells }) => cells[row]), has_words: false })),
+];
 
 const Table = ({ columns }: { columns: Column[] }) => (
   <figure tabIndex={0}>

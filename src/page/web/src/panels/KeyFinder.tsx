@@ -1,9 +1,17 @@
+import { clientKey, isClientKey, keyLabel } from "../model/text";
 import { run } from "../player";
 import { chosenKey, stable } from "../view";
 
 /** The field takes a key as it is, and the rest of the page has it escaped as at the prompt. */
 const escaped = (key: string) => key.replaceAll("\\", "\\\\");
 const plain = (text: string) => text.replaceAll("\\\\", "\\");
+
+/** Returns the key that a text names. The ring's `key 2` is a key of the clients, unless the user has one of that name. */
+function keyNamed(text: string): string {
+  const isLabel = /^key \d+$/.test(text) && !run.value.keys.has(text) && run.value.all("clients").length > 0;
+  return isLabel ? clientKey(text) : escaped(text);
+}
+const textOf = (key: string) => (isClientKey(key) && keyNamed(keyLabel(key)) === key ? keyLabel(key) : plain(key));
 
 const MAX_SUGGESTIONS = 50;
 const suggestions = stable(() => {
@@ -28,8 +36,8 @@ export const KeyFinder = () => (
       autocomplete="off"
       autocapitalize="off"
       spellcheck={false}
-      value={plain(chosenKey.value)}
-      onInput={(event) => (chosenKey.value = escaped(event.currentTarget.value))}
+      value={textOf(chosenKey.value)}
+      onInput={(event) => (chosenKey.value = keyNamed(event.currentTarget.value))}
     />
     <datalist id="keys">
       {suggestions.value.map((key) => (

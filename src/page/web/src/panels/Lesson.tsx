@@ -6,9 +6,9 @@ import type { Entry } from "../model/run";
 import { lastOf, type Step } from "../model/steps";
 import { counted } from "../model/text";
 import { isAtExercise } from "../offers";
-import { answers, data, index, isStepOpen, move, openStep, run, stepNumber, steps } from "../player";
+import { answers, atEnd, data, index, isStepOpen, move, openStep, playing, run, stepNumber, steps } from "../player";
 import { operation } from "../scene";
-import { changeChoice, controls, handout, nextStep, openFileLesson, sendInPresent } from "../server";
+import { changeChoice, controls, handout, nextStep, openFileLesson, sendInPresent, togglePlay } from "../server";
 import { chapter, chapters, isUnfolded, replacedScene, openChapter, resetView } from "../view";
 import { Actions } from "./Actions";
 import { Answer } from "./Answer";
@@ -19,6 +19,13 @@ import { classes, Prose, words } from "./parts";
 const remaining = computed(() => steps.value.length - 1 - stepNumber.value + (controls.value.steps_ahead ?? 0));
 
 const openHandout = computed(() => (controls.value.file_lesson?.is_open ? handout.value : undefined));
+
+/** True if the lesson has solved an exercise in the student's place. A handout lists its open tasks instead. */
+const staysUnsolved = computed(() => {
+  const { solved = [], lesson_number = 0 } = controls.value;
+  const wasShown = steps.value.some((step) => lastOf(step, "solved")?.own === false);
+  return data.mode === "live" && wasShown && !openHandout.value && !solved.includes(lesson_number);
+});
 
 /** The task on screen, with its number, if it is part of a handout. */
 const task = computed(() => {
@@ -62,17 +69,25 @@ export function Lesson({ step }: { step: Step }) {
         </p>
         {paragraph.type === "question" && <Choices question={paragraph} step={step} />}
         {paragraph.type === "exercise" && <Exercise key={id} exercise={paragraph} step={step} />}
+        {!remaining.value && staysUnsolved.value && (
+          <p class="note unsolved">The lesson stays unsolved, because it has shown you a solution.</p>
+        )}
         {openHandout.value && !remaining.value && !isStepOpen.value && !controls.value.has_next_lesson && (
           <HandIn handout={openHandout.value} />
         )}
       </div>
       <nav aria-label="Steps">
-        <button disabled={!stepNumber.value} onClick={() => goTo(stepNumber.value - 1, false)}>
+        <button aria-disabled={!stepNumber.value} onClick={() => goTo(stepNumber.value - 1, false)}>
           Back
         </button>
-        <button class="primary" ref={onwards} disabled={!goOn} onClick={goOn}>
+        <button class="primary" ref={onwards} aria-disabled={!goOn} onClick={goOn}>
           {label}
         </button>
+        {isAtExercise.value && isStepOpen.value && lastOf(step, "command") && (
+          <button class="link" aria-disabled={atEnd.value} onClick={togglePlay}>
+            {playing.value || atEnd.value ? "Pause" : "Play"}
+          </button>
+        )}
         {lastOf(step, "command") && !isStepOpen.value && (
           <button class="link" onClick={() => goTo(stepNumber.value, true)}>
             Replay
@@ -166,7 +181,7 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
   const hasSolution = exercise.solution.length > 0;
   const showSolution = () => (isLive ? sendInPresent("solution") : reveal(exercise, 0));
   const link = (label: string, onClick: () => void, isEnabled = true) => (
-    <button class="link" disabled={!isEnabled || gone.value} onClick={onClick}>
+    <button class="link" aria-disabled={!isEnabled || gone.value} onClick={onClick}>
       {label}
     </button>
   );
@@ -190,7 +205,6 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
           This file only plays a recording. Run <code>kvsim ui</code> to try the exercise.
         </p>
       )}
-      {isOpen && controls.value.offers_undo && <p class="note offer">You can undo your last move, or start over.</p>}
       {(isOpen || isAtExercise.value) && (
         <div class="buttons aids">
           {isOpen && exercise.hint && link("Hint", () => (showsHint.value = !showsHint.value))}
@@ -215,6 +229,7 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
       {isOpen && showsHint.value && (
         <p class="verdict">
           <Prose text={exercise.hint} />
+          {isLive && " Undo takes back your last move, and Start over all of them."}
         </p>
       )}
       {solved && (

@@ -1,5 +1,5 @@
 import { atMost, isDown, type Node } from "../model/cluster";
-import { counted, number, seconds } from "../model/text";
+import { counted, keyLabel, number, seconds } from "../model/text";
 import { isOffered } from "../offers";
 import { cluster, data, index, run } from "../player";
 import { arcs } from "../scene";
@@ -126,7 +126,7 @@ function Changes({ name }: { name: string }) {
                 <tr>
                   <td>{seconds(event.virtual_us)}</td>
                   <td>
-                    <KeyButton name={event.key} />
+                    <KeyButton name={event.key} label={keyLabel(event.key).replace(/^key /, "key\u00a0")} />
                   </td>
                   <td>{value ? <Chip value={value} /> : event.type === "store" && "removed"}</td>
                   <td>{event.type === "store" ? event.cause : `hint for ${event.target} ${event.what}`}</td>

@@ -7,6 +7,7 @@ import type { RingSettings } from "../recording";
 import { isQuorumDraft, wantedKey } from "../scene";
 import { controls, replay, send, updatePreview } from "../server";
 import { draft, preview, resetView } from "../view";
+import { useHeld } from "./held";
 import { classes, words } from "./parts";
 
 const stopsOf = (name: string) => (data.mode === "live" ? (data.stops[name] ?? []).map(Number) : []);
@@ -55,7 +56,9 @@ function Slider({
   shown: RingSettings;
 }) {
   const actual = controls.value.settings!;
-  const values = [...new Set([...stops, actual[name], shown[name]])].sort((a, b) => a - b);
+  const held = useHeld();
+  const value = draft.value?.dragged === name ? shown[name] : (held.value ?? shown[name]);
+  const values = [...new Set([...stops, actual[name], value])].sort((a, b) => a - b);
 
   const isQuorum = name === "read" || name === "write";
   // kvsim tells the levels only for the present. The other settings hold for the whole session.
@@ -74,16 +77,16 @@ function Slider({
       <input
         type="range"
         aria-label={label}
-        aria-valuetext={isUnknown ? "only known in the present" : String(shown[name])}
+        aria-valuetext={isUnknown ? "only known in the present" : String(value)}
         max={values.length - 1}
-        value={values.indexOf(shown[name])}
+        value={values.indexOf(value)}
         disabled={gone.value || isUnknown}
         onInput={(event) => drag(values[event.currentTarget.valueAsNumber])}
-        onChange={release}
+        onChange={() => release(held)}
         // A drag that ends where it began has no change event.
-        onPointerUp={release}
+        onPointerUp={() => release(held)}
       />
-      <b>{isUnknown ? "–" : shown[name]}</b>
+      <b>{isUnknown ? "–" : value}</b>
     </label>
   );
 }
@@ -91,7 +94,7 @@ function Slider({
 /** The draft that was handed to kvsim last. */
 const released = signal<RingSettings>();
 
-function release() {
+function release(held: ReturnType<typeof useHeld>) {
   const { settings, data_dir } = controls.value;
   if (!draft.value || !settings || draft.value === released.value) return;
   released.value = draft.value;
@@ -99,8 +102,10 @@ function release() {
   const isSame = isQuorumDraft.value
     ? draft.value[dragged] === settings[dragged]
     : vnodes === settings.vnodes && replicas === settings.replicas;
-  if (isSame) draft.value = preview.value = undefined;
-  else if (isQuorumDraft.value || lesson.value) send(command(), { isGesture: true });
+  if (isSame && !held.isWaiting()) return void (draft.value = preview.value = undefined);
+  const isSent = isQuorumDraft.value || !!lesson.value;
+  if (isSent || !data_dir) held.hold(draft.value[dragged]);
+  if (isSent) send(command(), { isGesture: true });
   else if (!data_dir) replay(command(), wantedKey.value);
 }
 

@@ -24,14 +24,14 @@ import {
   step,
   toEnd,
 } from "../player";
-import { confirm, continueHere, controls, past, togglePlay, undo } from "../server";
+import { confirm, continueHere, controls, past, strikesPast, togglePlay, undo } from "../server";
 import { chapter, chapters, openChapter, showsMore } from "../view";
-import { classes, IconButton, MarkSymbol, Prose, useSize } from "./parts";
+import { classes, IconButton, IN_PAST, MarkSymbol, Prose, useSize } from "./parts";
 import { Plot, PlotCaption } from "./Plot";
 import { Sliders } from "./Sliders";
 
 const SLIDER_STEPS = 10_000;
-const MARK_PIXELS = 20;
+const MARK_PIXELS = 24;
 
 const fraction = (position: number) => position / (pace.value.end || 1);
 /** Running time would make the last digits a blur, and slow motion needs them. */
@@ -105,7 +105,7 @@ function Onwards() {
     return (
       <button
         class="primary"
-        disabled={!past.value || gone.value}
+        aria-disabled={!past.value || gone.value}
         title="Drop everything after this moment"
         onClick={() => continueHere()}
       >
@@ -132,9 +132,10 @@ export function Notice() {
           </button>
         </p>
       )}
+      {strikesPast.value && !past.value && <p class="notice">While you pause, a fault strikes {IN_PAST}.</p>}
       {question && (
         <p class="notice question">
-          {question} <button onClick={() => confirm(true)}>Yes</button>{" "}
+          <Prose text={question} /> <button onClick={() => confirm(true)}>Yes</button>{" "}
           <button onClick={() => confirm(false)}>No</button>
         </p>
       )}

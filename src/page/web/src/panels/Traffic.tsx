@@ -1,11 +1,11 @@
 // The strip below the stage: a slider for the clients, and what they have seen in the last seconds.
 import { useSignal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
 import { gone } from "../connection";
 import { number } from "../model/text";
 import { isRewound, move } from "../player";
 import type { TrafficSecond } from "../recording";
 import { controls, send, target } from "../server";
+import { useHeld } from "./held";
 import { classes } from "./parts";
 
 /** Requests per second. Going back replays them all, so the slider ends where that is still bearable. */
@@ -57,19 +57,21 @@ function Chart(props: { name: string; values: (number | undefined)[]; format: (v
 }
 
 function RateSlider() {
-  const { client_rate, traffic, inputs } = controls.value;
+  const { client_rate, traffic } = controls.value;
   const dragged = useSignal<number>();
-  useEffect(() => void (dragged.value = undefined), [inputs]);
+  const held = useHeld();
 
   // Clients that wait for their responses have no set rate.
   const { ok = 0, errors = 0 } = traffic?.at(-1) ?? {};
   const actual = client_rate ?? (target.value.areClientsRunning ? Math.max(1, ok + errors) : 0);
-  const shown = dragged.value ?? actual;
+  const shown = dragged.value ?? held.value ?? actual;
   const stop = RATES.findIndex((rate) => rate >= shown);
 
   function release() {
-    const rate = dragged.value ?? actual;
-    if (rate === actual) return;
+    const rate = dragged.value;
+    dragged.value = undefined;
+    if (rate === undefined || (rate === actual && !held.isWaiting())) return;
+    held.hold(rate);
     send(rate ? `clients --rate ${rate} --keys 5` : "clients stop", { isGesture: true });
     if (rate) move({ type: "runTimeSoon" });
   }
@@ -91,6 +93,8 @@ function RateSlider() {
         disabled={gone.value || isUnknown}
         onInput={(event) => (dragged.value = RATES[event.currentTarget.valueAsNumber])}
         onChange={release}
+        // A drag that ends where it began has no change event.
+        onPointerUp={release}
       />
     </label>
   );

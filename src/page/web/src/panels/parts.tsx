@@ -2,12 +2,12 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren, RefObject } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { actsInPast, press } from "../buttons";
 import { gone } from "../connection";
 import { MARKS } from "../model/describe";
 import type { Entry, Value } from "../model/run";
 import { initials } from "../model/text";
-import { run } from "../player";
-import { send, strike } from "../server";
+import { currentStep, data, run } from "../player";
 import { chosenKey, explain, resetView } from "../view";
 
 export const classes = (flags: Record<string, unknown>) =>
@@ -110,16 +110,18 @@ export const MarkSymbol = ({ kind }: Pick<Entry<"mark">, "kind">) => (
   <span class={`symbol ${kind}`} data-symbol={MARKS[kind].symbol} aria-hidden="true" />
 );
 
-export const KeyButton = ({ name }: { name: string }) => (
+export const KeyButton = ({ name, label = name }: { name: string; label?: string }) => (
   <button class="link" title="Show the replicas of this key" onClick={() => (chosenKey.value = name)}>
-    <bdi>{name}</bdi>
+    <bdi>{label}</bdi>
   </button>
 );
 
 export function WhyButton({ mark }: { mark: Entry<"mark"> }) {
   // The diagram of a failure without messages would only repeat its error.
   const hasMessages = run.value.operationsOf(mark).some(({ messages }) => messages.length);
-  const hasDiagram = mark.kind === "failed" ? hasMessages : mark.key !== undefined || mark.ops.length > 0;
+  // But in the sandbox, the user's own request has this button like those of the clients.
+  const isOwn = data.mode === "live" && !currentStep.value && run.value.isTyped(mark);
+  const hasDiagram = mark.kind === "failed" ? hasMessages || isOwn : mark.key !== undefined || mark.ops.length > 0;
   return hasDiagram ? (
     <button class="why" onClick={() => explain(mark)}>
       Why?
@@ -127,12 +129,14 @@ export function WhyButton({ mark }: { mark: Entry<"mark"> }) {
   ) : null;
 }
 
-const FAULT = /^(kill|partition) /;
+/** The words of a button that acts at the moment shown. */
+export const IN_PAST = "at the moment shown";
 
 /** A button whose label is the command that it sends. */
 export const CommandButton = ({ line, disabled }: { line: string; disabled?: boolean }) => (
-  <button class="send" disabled={disabled || gone.value} onClick={() => (FAULT.test(line) ? strike(line) : send(line))}>
+  <button class="send" aria-disabled={disabled || gone.value} onClick={() => press(line)}>
     {commandWords(line)}
+    {actsInPast(line) && <small> {IN_PAST}</small>}
   </button>
 );
 

@@ -1,6 +1,6 @@
 // The title of the picture: one sentence that is true at the moment that it shows.
 import { computed } from "@preact/signals";
-import { failures, RECENT_SECONDS } from "../failures";
+import { failures, ownFailure, RECENT_SECONDS } from "../failures";
 import { type Cluster, isDown, type Node, opinionOf } from "../model/cluster";
 import { progressOf } from "../model/commit";
 import type { Load } from "../model/load";
@@ -23,9 +23,9 @@ import {
 } from "../scene";
 import { chosenKey, draft, openNode, preview } from "../view";
 
-/** The clients' failures give way to the viewer's own question, and to a request that stands still on the wires. */
+/** The clients' failures give way to the viewer's own question or failure, and to a request that stands still on the wires. */
 export const showsFailures = computed(() => {
-  if (!failures.value || scene.value !== "ring" || chosenKey.value || !atEnd.value) return false;
+  if (!failures.value || ownFailure.value || scene.value !== "ring" || chosenKey.value || !atEnd.value) return false;
   return isTimeRunning.value || !operation.value;
 });
 

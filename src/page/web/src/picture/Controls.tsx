@@ -1,11 +1,11 @@
 // The controls in the picture. Each types a command.
 import { computed } from "@preact/signals";
+import { actsInPast, press } from "../buttons";
 import { gone } from "../connection";
 import { isAtExercise, isOffered } from "../offers";
 import { partitionCommand, unusedName } from "../panels/Actions";
-import { CommandButton, Icon } from "../panels/parts";
+import { classes, CommandButton, Icon, IN_PAST } from "../panels/parts";
 import { cluster, currentStep, data } from "../player";
-import { send, strike } from "../server";
 import { side } from "../view";
 
 /** In a lesson, only an exercise has controls. */
@@ -15,8 +15,15 @@ const offers = (line: string) => isOperable.value && isOffered(line);
 export function PowerButton({ name, down }: { name: string; down: boolean }) {
   const line = `${down ? "restart" : "kill"} ${name}`;
   if (!offers(line)) return null;
+  const label = actsInPast(line) ? `${line} ${IN_PAST}` : line;
   return (
-    <button class="power" aria-label={line} title={line} disabled={gone.value} onClick={() => strike(line)}>
+    <button
+      class={classes({ power: true, "in-past": actsInPast(line) })}
+      aria-label={label}
+      title={label}
+      disabled={gone.value}
+      onClick={() => press(line)}
+    >
       <Icon name="power" />
     </button>
   );
@@ -30,7 +37,7 @@ export function Controls() {
   return (
     <div class="buttons">
       {offers(addition) && (
-        <button title={addition} disabled={gone.value} onClick={() => send(addition)}>
+        <button title={addition} disabled={gone.value} onClick={() => press(addition)}>
           <Icon name="plus" /> Add a node
         </button>
       )}

@@ -1,10 +1,10 @@
 // The goodput of the clients over virtual time, up to the position. Their previous run lies behind it, to compare.
 import { computed } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { Load, type Rates } from "../model/load";
+import { Load, type Rates, ratesBetween } from "../model/load";
 import { number, shorten } from "../model/text";
 import { useSize } from "../panels/parts";
-import { cluster, index, pace, position, run } from "../player";
+import { cluster, commands, currentStep, index, pace, position, run } from "../player";
 import { load } from "../scene";
 import { Queue } from "./Queue";
 
@@ -22,6 +22,15 @@ function ticks(most: number): number[] {
   const power = 10 ** Math.floor(Math.log10(most / 5));
   const step = power * [1, 2, 5, 10].find((factor) => 5 * factor * power >= most * 0.999)!;
   return Array.from({ length: Math.ceil(most / step) + 1 }, (_, i) => i * step);
+}
+
+/** Returns the goodput from the start of the last `advance` until `now`, which is what a lesson's goal measures. */
+function meanOfAdvance(now: number): number | undefined {
+  const waits = commands.value.filter((it) => it.index <= index.value && /^advance\s/i.test(it.text));
+  const advance = waits.findLast((it) => it.index > load.value!.start.index && it.virtual_us < now);
+  if (!advance || !currentStep.value) return undefined;
+  const end = commands.value.find((it) => it.index > advance.index)?.virtual_us ?? now;
+  return ratesBetween(run.value.all("counts"), advance.virtual_us, Math.min(end, now)).ok;
 }
 
 export function Curve() {
@@ -46,6 +55,8 @@ export function Curve() {
   const elapsed = pace.value.timeAt(position.value) - start.virtual_us;
   const past = curve.filter(({ us }) => Math.floor(us) <= elapsed);
   const last = past.at(-1);
+  const mean = meanOfAdvance(start.virtual_us + elapsed);
+  const goodput = mean ?? (last && Number(last.ok.toPrecision(2)));
   const hasFailed = !capacity && past.some(({ failed }) => failed > 0);
   const shownMarks = marks.filter((mark) => mark.index <= index.value && mark.virtual_us <= start.virtual_us + elapsed);
 
@@ -53,9 +64,8 @@ export function Curve() {
     <figure class="curve">
       <figcaption>
         <span class="goodput">
-          Goodput:{" "}
-          {last && cluster.value.areClientsRunning && <b>{number(Math.round(Number(last.ok.toPrecision(2))))}</b>}{" "}
-          successes per second
+          Goodput: {goodput !== undefined && cluster.value.areClientsRunning && <b>{number(Math.round(goodput))}</b>}{" "}
+          successes per second{mean !== undefined && cluster.value.areClientsRunning && " in this advance"}
         </span>
         {hasFailed && <span class="failures">errors</span>}
         {capacity && <span class="arrivals">arrivals, with retries</span>}

@@ -143,7 +143,7 @@ export const hasTileNotes = computed(
 
 function noteOf(node: Node, timestamp?: string) {
   if (!hasTileNotes.value || isDown(node)) return undefined;
-  if (mentions("timestamp")) return timestamp;
+  if (mentions("timestamp")) return node.faults.at(0) ?? timestamp;
   if (showsTerms.value) return termOf(node)?.votes ?? (node.beliefs && `term ${node.beliefs.term}`);
   return copiesOf(node) === undefined ? undefined : copies(copiesOf(node)!);
 }
