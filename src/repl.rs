@@ -1,9 +1,9 @@
-//! The read-eval-print loop. [`Repl::run_line`] is the entry point for each line.
+//! The read-eval-print loop. [`Repl::run_statements`] is the entry point for each line.
 //!
 //! ```text
 //! drivers   prompt    script    ui (the page)    lessons  read lines, and own their rules
 //!               \       |       /                   |
-//!               Repl::run_line                      |     parses; handles source, lesson and demo
+//!            Repl::run_statements                   |     handles source, lesson and demo
 //!                       |                           |
 //!                  Console::run  -------------------+     confirms and prints
 //!                       |
@@ -68,7 +68,7 @@ use self::status::Flow;
 pub use self::status::{ReplError, SessionStatus};
 pub(crate) use self::sweep::run_sweep;
 pub(crate) use self::ui::run_ui;
-use crate::command::grammar::{ConsoleCommand, NestedCommand};
+use crate::command::grammar::{ConsoleCommand, NestedCommand, Spec};
 use crate::command::render::json;
 use crate::command::{Command, CommandError, Response};
 use crate::session::Session;
@@ -102,20 +102,14 @@ pub(crate) struct Repl {
     is_quiet: bool,
     /// True for `--ephemeral`: neither the typed lines nor the solved lessons go to disk.
     is_ephemeral: bool,
-    /// The name of the previous command, if it is one of [`FILE_COMMANDS`] and has failed on data
-    /// that is kept. The next command may rely on it, as `clear` does on `dump`.
+    /// The name of the previous command, if it is about a file and has failed on data that is
+    /// kept. The next command may rely on it, as `clear` does on `dump`.
     failed_file_command: Option<&'static str>,
 }
 
-const FILE_COMMANDS: [&str; 4] = ["dump", "load", "save", "source"];
-
 impl Repl {
-    /// Parses a line, runs its statements and prints their results. Fails only if these cannot be
+    /// Runs the statements of a line and prints their results. Fails only if these cannot be
     /// written.
-    fn run_line(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
-        self.run_statements(parse_line(line), driver)
-    }
-
     fn run_statements(
         &mut self,
         statements: impl Iterator<Item = Input>,
@@ -203,7 +197,7 @@ impl Repl {
             Err(error) => input.refuse(error),
         }
 
-        let file_command = input.find_among(&FILE_COMMANDS);
+        let file_command = input.find(Spec::is_file_command);
         let outcome = match &mut self.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut *self.session, input, driver)?,
@@ -225,7 +219,7 @@ impl Repl {
         driver: &mut dyn Driver,
     ) -> Result<Option<Flow>, CommandError> {
         let Ok(parsed) = &input.parsed else { return Ok(None) };
-        if let Some(path) = parsed.command.written_file() {
+        if let Some(path) = parsed.command.treatment().written_file() {
             driver.allow(parsed)?;
             self.check_not_answer_file(path)?;
         }
@@ -418,7 +412,7 @@ impl Repl {
         batch.bail = false;
         self.failed_file_command = None;
         self.console.finish_clients(&mut *self.session, batch);
-        Ok(self.run_line(b"check --history", batch)?)
+        Ok(self.run_statements(parse_line(b"check --history"), batch)?)
     }
 
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.

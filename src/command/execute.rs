@@ -8,7 +8,7 @@
 
 use std::slice;
 
-use kvsim_core::types::{DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, Time};
+use kvsim_core::types::{DEFAULT_VNODES, Duration, Key, Level, Levels, Time};
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
@@ -19,7 +19,9 @@ use kvsim_sim::api::{
 use kvsim_sim::cluster::Trace;
 
 use super::bulk::PreparedTrace;
-use super::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand};
+use super::grammar::{
+    BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand, Treatment,
+};
 use super::numbers::{clock, counted};
 use super::response::{
     KeyResult, Milestone, ProgressFn, PutResponse, SettingChange, StoreResponse, TraceReading,
@@ -60,15 +62,18 @@ pub(crate) fn execute_with(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     // Running the command consumes it, so first take what is needed afterwards.
-    let sender = sender_of(&command);
+    let Treatment { sender, key_change, refused_in_transaction, .. } = command.treatment();
     let current_transaction = transaction::current(backend);
     let key_change = match current_transaction {
         // In a transaction, a conditional write or an increment only reads.
         Some(_) => None,
-        None => key_change_of(&command).cloned(),
+        None => key_change.cloned(),
     };
 
-    let result = dispatch(backend, command, current_transaction, file, progress);
+    let result = match refused_in_transaction {
+        Some(name) if current_transaction.is_some() => transaction::refuse_step(backend, name),
+        _ => dispatch(backend, command, current_transaction, file, progress),
+    };
     if let Some(sender) = sender {
         record_sender(backend, &sender);
     }
@@ -94,12 +99,6 @@ fn dispatch(
     file: &mut CommandFile,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    if current_transaction.is_some()
-        && let Some(command_name) = transaction::refused_name(&command)
-    {
-        return transaction::refuse_step(backend, command_name);
-    }
-
     match command {
         Command::Data(command) => match current_transaction {
             Some(name) => transaction::take_step(backend, name, command),
@@ -136,32 +135,6 @@ fn not_a_node(name: String) -> Diagnostic {
     let prefix = escape::word(format!("{name}*").as_bytes());
     let hint = format!("use `keys {prefix}` for this prefix, or `keys` for all keys");
     Error::UnknownNode { label: name, known: Vec::new() }.diagnostic().hint(hint)
-}
-
-/// Returns the tag for the command's requests, or `None` if a request alone determines how its
-/// reply is shown. For example, `exists` sends a get, but does not print the value.
-fn sender_of(command: &Command) -> Option<RequestSender> {
-    match command {
-        Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
-        Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
-        Command::Data(
-            DataCommand::Ttl { .. }
-            | DataCommand::GetMany { .. }
-            | DataCommand::PutMany { .. }
-            | DataCommand::DeleteMany { .. },
-        )
-        | Command::Bulk(_) => Some(RequestSender::ManyKeys),
-        _ => None,
-    }
-}
-
-/// Returns the conditional write or the increment that the command sends.
-fn key_change_of(command: &Command) -> Option<&KeyChange> {
-    match command {
-        Command::Data(DataCommand::Write { action, .. })
-        | Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.change(),
-        _ => None,
-    }
 }
 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies

@@ -56,7 +56,7 @@ impl FileAccess {
     /// E402 for the first file that the command may not use.
     pub(crate) fn check(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         for path in &parsed.files {
-            let is_written = parsed.command.written_file() == Some(path);
+            let is_written = parsed.command.treatment().written_file() == Some(path);
             let Err(rule) = self.check_path(path, is_written) else { continue };
 
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());

@@ -6,7 +6,7 @@
 //! `build` function to get a [`Command`].
 //!
 //! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The
-//! compiler then points out what is missing.
+//! compiler then asks for its handler and its [treatment](Command::treatment).
 
 mod args;
 mod build;
@@ -15,6 +15,7 @@ mod files;
 mod flags;
 mod listings;
 mod table;
+mod treatment;
 
 use std::path::PathBuf;
 
@@ -26,6 +27,7 @@ pub(crate) use command::{
     TransactionCommand,
 };
 pub use table::SPECS;
+pub(crate) use treatment::{FileUse, Pace, TimeUse, Treatment};
 
 use kvsim_core::ring::Zone;
 use kvsim_core::types::prose::list;
@@ -381,6 +383,11 @@ impl HelpGroup {
 }
 
 impl Spec {
+    /// Returns true if the command is about a file, which is then one of its arguments.
+    pub(crate) fn is_file_command(&self) -> bool {
+        self.arguments.iter().any(|argument| argument.kind == ArgKind::Path)
+    }
+
     /// Returns the name, then the aliases.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.aliases.iter().copied())

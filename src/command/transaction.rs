@@ -29,9 +29,7 @@ use kvsim_sim::api::{
 };
 
 use super::availability::WITHOUT_TRANSACTIONS;
-use super::grammar::{
-    BulkCommand, DataCommand, OperatorCommand, SimulatorCommand, TransactionCommand,
-};
+use super::grammar::{DataCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandBackend, CommandError, Hints, Response, UsageError, escape};
 
@@ -370,7 +368,7 @@ pub(super) fn current(backend: &mut dyn Backend) -> Option<String> {
 pub(crate) fn step_text(command: &Command) -> Option<String> {
     match command {
         Command::Data(command) => Some(without_flags(command)),
-        command => refused_name(command).map(str::to_owned),
+        command => command.treatment().refused_in_transaction.map(str::to_owned),
     }
 }
 
@@ -407,39 +405,6 @@ fn short_line<'a>(name: &str, arguments: impl IntoIterator<Item = &'a [u8]>) -> 
         line.push_str(&escape::abbreviated(argument));
     }
     line
-}
-
-/// Returns the command's name if it is not allowed in a transaction. A commit can validate single
-/// keys, but not scans.
-pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
-    Some(match command {
-        Command::Bulk(BulkCommand::Fill { .. }) => "fill",
-        Command::Bulk(BulkCommand::Load { .. }) => "load",
-        Command::Bulk(BulkCommand::Dump { .. }) => "dump",
-        Command::Bulk(BulkCommand::Count) => "count",
-        Command::Bulk(BulkCommand::Keys { .. }) => "keys",
-        Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
-        Command::Simulator(SimulatorCommand::Explain { action, .. }) => match action {
-            KeyAction::Get => "explain get",
-            KeyAction::Put(_) | KeyAction::Change(KeyChange::Write { .. }) => "explain put",
-            KeyAction::Change(KeyChange::Increment(_)) => "explain incr",
-            KeyAction::Delete | KeyAction::Transaction(_) => "explain",
-        },
-        Command::Data(_) | Command::Transaction(_) => return None,
-        // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client
-        // can do.
-        Command::Inspect(_)
-        | Command::Operator(_)
-        | Command::Fault(_)
-        | Command::Simulator(_)
-        | Command::Nested(_)
-        | Command::Console(_)
-        | Command::Journal(_)
-        | Command::Help { .. }
-        | Command::CheckHistory => {
-            return None;
-        }
-    })
 }
 
 /// Rejects `command`, and spoils the current transaction.

@@ -13,7 +13,7 @@ use super::complete::UsedKeys;
 use super::driver::Driver;
 use super::{Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark, watch};
 use crate::command::grammar::{
-    BulkCommand, ConsoleCommand, InspectCommand, JournalCommand, OperatorCommand, SimulatorCommand,
+    ConsoleCommand, FileUse, InspectCommand, JournalCommand, OperatorCommand, Pace,
 };
 use crate::command::numbers::timespan;
 use crate::command::{
@@ -112,7 +112,7 @@ impl Console {
         // it. A refused statement does not run at all.
         let may_buffer = driver.may_buffer()
             && session.simulation().is_some()
-            && input.command().is_none_or(is_quick);
+            && input.command().is_none_or(|command| command.treatment().pace == Pace::Quick);
         if may_buffer {
             self.output.start_buffering();
         } else {
@@ -127,7 +127,14 @@ impl Console {
         let name = input.name().map(str::to_owned);
         let is_timed = self.is_timing && input.parsed.is_ok();
         let stopwatch = if is_timed { Some(MonotonicClock::start()) } else { None };
-        let result = self.execute(session, input, driver);
+        let own = match input.command() {
+            Some(Command::Console(command)) => self.execute(session, command, driver),
+            _ => None,
+        };
+        let result = own.unwrap_or_else(|| {
+            self.start_spinner(&input);
+            session.run(input, &mut PrintedProgress { output: &mut self.output, driver })
+        });
         self.output.end_progress();
         if let Err(CommandError::Output(error)) = result {
             return Err(error);
@@ -204,17 +211,14 @@ impl Console {
         Flow::Abandoned
     }
 
-    /// Handles the commands that concern the console, and passes all others to the session.
+    /// Runs a command that concerns the console. Returns `None` if the session must answer it.
     fn execute(
         &mut self,
         session: &mut dyn Session,
-        input: Input,
+        command: &ConsoleCommand,
         driver: &mut dyn Driver,
-    ) -> CommandResult {
-        let Some(Command::Console(command)) = input.command() else {
-            return self.pass_on(session, input, driver);
-        };
-        match command {
+    ) -> Option<CommandResult> {
+        Some(match command {
             ConsoleCommand::Exit => Ok(Response::Exit),
             ConsoleCommand::ClearScreen => Ok(Response::ClearScreen),
             ConsoleCommand::Timing { on } => {
@@ -238,25 +242,17 @@ impl Console {
                 benchmark::run(*ops, cluster, &mut self.output, &self.interrupt, is_prompt)
             }
             // A real cluster words its own refusal, and has a benchmark of its own.
-            ConsoleCommand::Save { .. } | ConsoleCommand::Benchmark { .. } => {
-                self.pass_on(session, input, driver)
-            }
-        }
+            ConsoleCommand::Save { .. } | ConsoleCommand::Benchmark { .. } => return None,
+        })
     }
 
-    fn pass_on(
-        &mut self,
-        session: &mut dyn Session,
-        input: Input,
-        driver: &mut dyn Driver,
-    ) -> CommandResult {
-        // A command that names keys needs no spinner, because its timeout bounds the wait.
+    /// A command that names keys needs no spinner, because its timeout bounds the wait.
+    fn start_spinner(&mut self, input: &Input) {
         if let Ok(ParsedCommand { spec, command, .. }) = &input.parsed
             && command.keys().is_empty()
         {
             self.output.start_spinner(spec.name);
         }
-        session.run(input, &mut PrintedProgress { output: &mut self.output, driver })
     }
 
     fn save(
@@ -311,7 +307,7 @@ impl Console {
 
     /// Refuses to write a file in the data directory.
     pub fn check_written_file(&self, command: &Command) -> Result<(), CommandError> {
-        match command.written_file() {
+        match command.treatment().written_file() {
             Some(path) if !paths::is_stream(path) => {
                 save::check_outside(path, self.data_dir.as_deref())
             }
@@ -321,21 +317,14 @@ impl Console {
 
     /// Refuses the file `-` if its standard stream is in use.
     fn check_stream(&self, command: &Command) -> Result<(), CommandError> {
-        let refusal = match command {
-            _ if let Some((command, example)) = command.stream_reader()
-                && !self.has_data_input =>
-            {
-                let instead = format!("name a file, or pipe the data into `{example}`");
-                UsageError::NotHere { command, place: "this session", instead }
+        let refusal = match command.treatment().file {
+            FileUse::ReadsStream { form, shell } if !self.has_data_input => {
+                let instead = format!("name a file, or pipe the data into `{shell}`");
+                UsageError::NotHere { command: form, place: "this session", instead }
             }
-            Command::Bulk(BulkCommand::Dump { path, .. })
-                if paths::is_stream(path) && self.output.format == OutputFormat::Json =>
-            {
-                UsageError::NotHere {
-                    command: "dump -",
-                    place: "the JSON format",
-                    instead: "name a file, or omit `--format json`".to_owned(),
-                }
+            FileUse::WritesStream { form, .. } if self.output.format == OutputFormat::Json => {
+                let instead = "name a file, or omit `--format json`".to_owned();
+                UsageError::NotHere { command: form, place: "the JSON format", instead }
             }
             _ => return Ok(()),
         };
@@ -407,24 +396,6 @@ fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver
 /// Asks a yes-or-no question. Returns false if there is no person to ask.
 fn ask(driver: &mut dyn Driver, question: &str) -> bool {
     driver.editor().is_some_and(|editor| editor.confirm(question))
-}
-
-/// Returns true if the time that a simulated command takes depends only on what was typed, and not
-/// on the amount of data.
-fn is_quick(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Data(_)
-            | Command::Transaction(_)
-            | Command::Inspect(InspectCommand::Where { .. } | InspectCommand::Leader)
-            | Command::Simulator(
-                SimulatorCommand::Clock
-                    | SimulatorCommand::Explain { .. }
-                    | SimulatorCommand::Events { .. }
-                    | SimulatorCommand::Cache { .. }
-                    | SimulatorCommand::ShowSettings { .. }
-            )
-    )
 }
 
 /// Prints the progress of a command, and the background events that occur during it.

@@ -105,7 +105,7 @@ fn begins_with_dump(input: &LineSource) -> bool {
         LineSource::Standard | LineSource::Prompt | LineSource::Piped => return false,
     };
     let first = text.lines().flat_map(|line| parse_line(line.as_bytes())).next();
-    first.is_some_and(|input| input.find_among(&["dump"]).is_some())
+    first.is_some_and(|input| input.find(|spec| spec.name == "dump").is_some())
 }
 
 /// Locks a data directory. Returns `None` if it has no cluster, and none may be created.

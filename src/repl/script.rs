@@ -19,6 +19,7 @@ use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
 use crate::command::{directive, paths, script_header};
+use crate::session::input::parse_line;
 use crate::session::save;
 
 /// The driver of the top-level script. It counts the failures that determine the exit code.
@@ -198,7 +199,7 @@ fn run_lines(
         }
 
         let mut driver = LineDriver { outer, access: &access, may_reset, number };
-        let flow = repl.run_line(text, &mut driver)?;
+        let flow = repl.run_statements(parse_line(text), &mut driver)?;
         if flow != Flow::Continue || outer.bails() {
             return Ok(flow);
         }

@@ -13,13 +13,14 @@ use super::{Flow, OutputFormat, Printer, Repl, ReplError, SessionStatus, signal}
 use crate::command::render::{quick_advance, text};
 use crate::command::response::{KeyResult, PutResponse};
 use crate::command::{CommandError, CommandResult, Response, escape};
+use crate::session::input::parse_line;
 
 /// Runs the command, closes the cluster, and returns the exit status.
 pub fn run(mut repl: Repl, line: &str) -> Result<SessionStatus, ReplError> {
     signal::install(&repl.console.interrupt, None);
     let mut shell =
         Shell { status: SessionStatus::Done, piped: Box::new(io::empty()), summary: Vec::new() };
-    let status = match repl.run_line(line.as_bytes(), &mut shell) {
+    let status = match repl.run_statements(parse_line(line.as_bytes()), &mut shell) {
         Ok(Flow::Interrupted) => Ok(SessionStatus::Interrupted),
         Ok(_) => Ok(shell.status),
         Err(error) => Err(error.into()),

@@ -12,7 +12,7 @@ use super::driver::Driver;
 use super::lines::{Script, ScriptLine, unreadable};
 use super::standalone::status_after;
 use super::{Printer, Repl, ReplError, SessionOptions, SessionStatus, editor, script, signal};
-use crate::command::grammar::{ConsoleCommand, JournalCommand, NestedCommand, SimulatorCommand};
+use crate::command::grammar::{ConsoleCommand, JournalCommand, SimulatorCommand};
 use crate::command::settings::{self, Overrides, SETTINGS};
 use crate::command::sweep::{
     Sweep, SweepReport, Varied, invalid, invalid_value, is_failed_request,
@@ -175,7 +175,8 @@ fn check_allowed(
         }
         _ => None,
     };
-    if let Some(name) = sweep.overruled_by(&command.changed_settings()).or(altered) {
+    let treatment = command.treatment();
+    if let Some(name) = sweep.overruled_by(&treatment.settings).or(altered) {
         let problem = format!("the script sets `{name}` itself, with `{}`", spec.name);
         let hint = "remove that command, or vary a placeholder with another name in it";
         return Err(invalid(problem, hint));
@@ -183,8 +184,6 @@ fn check_allowed(
 
     let is_refused = match command {
         Command::Console(ConsoleCommand::Exit) => false,
-        Command::Nested(NestedCommand::Lesson { .. })
-        | Command::Journal(JournalCommand::Sweep(_)) => true,
         Command::Journal(JournalCommand::Reshape { change, .. })
             if change.setting.name == "seed" =>
         {
@@ -193,7 +192,11 @@ fn check_allowed(
                 "use `--seed` for the first seed",
             ));
         }
-        _ => command.needs_terminal() || command.written_file().is_some(),
+        _ => {
+            treatment.needs_terminal
+                || treatment.opens_clusters
+                || treatment.written_file().is_some()
+        }
     };
     if is_refused {
         let instead = "remove it from the script".to_owned();

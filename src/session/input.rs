@@ -146,17 +146,17 @@ impl Input {
         self.parsed.as_ref().ok().map(|parsed| &parsed.command)
     }
 
-    /// Returns the first of the commands `names` that the statement is, or probably means.
-    /// A line that cannot be split may hold several.
-    pub fn find_among(&self, names: &[&str]) -> Option<&'static str> {
-        let is_named = |name: &&str| names.contains(name);
+    /// Returns the name of the first wanted command that the statement is, or probably means. A
+    /// line that cannot be split may hold several.
+    pub fn find(&self, is_wanted: impl Fn(&Spec) -> bool) -> Option<&'static str> {
         if let Ok(parsed) = &self.parsed {
-            return Some(parsed.spec.name).filter(is_named);
+            return is_wanted(parsed.spec).then_some(parsed.spec.name);
         }
         let statements = self.typed.text.split([';', '\n']);
         let words = statements.filter_map(|statement| statement.split_whitespace().next());
-        let specs = words.filter_map(|word| grammar::find(word).or_else(|| guess_command(word)));
-        specs.map(|spec| spec.name).find(is_named)
+        let mut specs =
+            words.filter_map(|word| grammar::find(word).or_else(|| guess_command(word)));
+        specs.find(|spec| is_wanted(spec)).map(|spec| spec.name)
     }
 
     /// Returns the name that JSON gives the command.

@@ -52,7 +52,7 @@ impl Roles {
         command: &mut Command,
         backend: &mut dyn CommandBackend,
     ) -> Result<(), CommandError> {
-        let accepts_zones = command.accepts_zones();
+        let accepts_zones = command.treatment().accepts_zones;
         for name in command.nodes_mut() {
             self.resolve_name(name, backend)?;
 

@@ -223,7 +223,8 @@ impl Session for Simulation {
             Command::Simulator(SimulatorCommand::GoTo { time }) if time == now => {
                 Ok(self.present())
             }
-            _ => return self.apply_within_budget(typed, parsed, progress),
+            _ if self.budget.is_some() => return self.apply_within_budget(typed, parsed, progress),
+            _ => return self.apply(typed, parsed, progress),
         };
 
         // Tell the user if the travel has left their transaction.
@@ -309,7 +310,7 @@ impl Simulation {
     ) -> CommandResult {
         let opens_file = parsed.opens_file();
         let ParsedCommand { command, effect, .. } = parsed;
-        let stops_clients = player::stops_clients(&command);
+        let stops_clients = command.treatment().stops_clients;
 
         // Run the command. If it reads a file or a pipe, the entry keeps what replays need.
         let mut entry = Entry::new(typed, Action::Nothing);

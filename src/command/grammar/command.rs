@@ -9,8 +9,7 @@ use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions};
 
-use crate::command::paths::is_stream;
-use crate::command::settings::{self, Override, Setting};
+use crate::command::settings::{Override, Setting};
 use crate::command::sweep::Sweep;
 
 /// A parsed command, grouped by who handles it. The groups up to `Simulator` go to the executor.
@@ -343,32 +342,11 @@ pub enum JournalCommand {
 }
 
 impl Command {
-    /// If it reads standard input, returns its form, and that of a shell command which may do so.
-    pub(crate) fn stream_reader(&self) -> Option<(&'static str, &'static str)> {
-        match self {
-            Command::Bulk(BulkCommand::Load { path, .. }) if is_stream(path) => {
-                Some(("load -", "kvsim load -"))
-            }
-            Command::Simulator(SimulatorCommand::Clients(_, Some(trace)))
-                if is_stream(&trace.path) =>
-            {
-                Some(("clients --trace -", "kvsim -c 'clients --trace -'"))
-            }
-            _ => None,
-        }
-    }
-
     /// Returns the keys that the command names.
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
             Command::Data(command) => command.keys(),
-            Command::Simulator(SimulatorCommand::Explain { key, .. })
-            | Command::Inspect(
-                InspectCommand::Ring { key: Some(key), .. } | InspectCommand::Where { key, .. },
-            ) => {
-                vec![key]
-            }
-            _ => Vec::new(),
+            other => Vec::from_iter(other.treatment().key),
         }
     }
 
@@ -390,57 +368,6 @@ impl Command {
             | Command::Journal(_)
             | Command::Help { .. }
             | Command::CheckHistory => Vec::new(),
-        }
-    }
-
-    /// Returns the settings that the command changes or overrides.
-    pub(crate) fn changed_settings(&self) -> Vec<&'static Setting> {
-        match self {
-            Command::Simulator(SimulatorCommand::Configure(change))
-            | Command::Journal(JournalCommand::Reshape { change, .. }) => vec![change.setting],
-            Command::Operator(OperatorCommand::Consistency { read, write }) => {
-                let names = [read.map(|_| "read"), write.map(|_| "write")];
-                names.into_iter().flatten().map(settings::named).collect()
-            }
-            Command::Simulator(SimulatorCommand::Clients(options, _))
-                if options.level.is_some() =>
-            {
-                vec![settings::named("consistency")]
-            }
-            Command::Fault(FaultCommand::Latency { .. }) => vec![settings::named("latency")],
-            _ => Vec::new(),
-        }
-    }
-
-    /// Returns the file that the command writes.
-    pub(crate) fn written_file(&self) -> Option<&Path> {
-        match self {
-            Command::Bulk(BulkCommand::Dump { path, .. })
-            | Command::Console(ConsoleCommand::Save { path, .. }) => Some(path),
-            _ => None,
-        }
-    }
-
-    /// Returns true if `zone:Z` may stand for the nodes that the command names.
-    pub(crate) fn accepts_zones(&self) -> bool {
-        matches!(
-            self,
-            Command::Fault(FaultCommand::OnNodes { .. } | FaultCommand::Partition { .. })
-                | Command::Operator(OperatorCommand::Restart { .. })
-        )
-    }
-
-    /// Returns true for a command that runs the lines of a script or a lesson.
-    pub(crate) fn runs_lines(&self) -> bool {
-        matches!(self, Command::Nested(NestedCommand::Source { .. } | NestedCommand::Lesson { .. }))
-    }
-
-    /// Returns true for a command that makes sense only for a person at a terminal.
-    pub(crate) fn needs_terminal(&self) -> bool {
-        match self {
-            Command::Console(ConsoleCommand::Save { .. }) => false,
-            Command::Console(_) | Command::Nested(NestedCommand::Demo { .. }) => true,
-            _ => false,
         }
     }
 }

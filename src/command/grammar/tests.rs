@@ -102,6 +102,19 @@ fn every_command_parses_with_all_arguments() {
     }
 }
 
+/// A file that is written must not pass for one that is only read.
+#[test]
+fn command_on_a_file_says_how_it_uses_it() {
+    let mut uses = Vec::new();
+    for spec in SPECS.iter().filter(|spec| spec.is_file_command()) {
+        let last = statements(spec.example.as_bytes()).unwrap().last().unwrap().unwrap();
+        let command = parse(last).unwrap().command;
+        assert_ne!(command.treatment().file, FileUse::NoFile, "{}", spec.name);
+        uses.push(command.treatment().written_file().is_some());
+    }
+    assert!(uses.contains(&true) && uses.contains(&false));
+}
+
 #[test]
 fn every_example_ends_with_its_command() {
     for spec in SPECS {

@@ -860,8 +860,8 @@ struct Teacher {
 
 impl Driver for Teacher {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        let command = &parsed.command;
-        if command.needs_terminal() || command.runs_lines() || command.written_file().is_some() {
+        let treatment = parsed.command.treatment();
+        if treatment.needs_terminal || treatment.runs_lines || treatment.written_file().is_some() {
             return Err(not_here(parsed.spec.name, "a chapter"));
         }
         self.access.check(parsed)

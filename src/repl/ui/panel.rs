@@ -256,7 +256,7 @@ impl Driver for Panel {
         if parsed.opens_file() {
             return Err(CommandError::OpensFile { command, instead: USE_TERMINAL });
         }
-        if parsed.command.needs_terminal() {
+        if parsed.command.treatment().needs_terminal {
             return Err(not_here(command, "the browser"));
         }
         Ok(())

@@ -13,15 +13,16 @@ pub fn estimate(
     backend: &mut dyn CommandBackend,
     progress: ProgressFn<'_>,
 ) -> Result<Option<Demand>, CommandError> {
+    let Command::Bulk(command) = command else { return Ok(None) };
     Ok(match command {
-        Command::Bulk(BulkCommand::Fill { keys, .. }) => {
+        BulkCommand::Fill { keys, .. } => {
             Some(Demand::for_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES)))
         }
-        Command::Bulk(BulkCommand::Load { path, layout, .. }) => {
+        BulkCommand::Load { path, layout, .. } => {
             let rows = file.rows(path, layout, backend, progress)?;
             Some(Demand::for_puts(rows.keys(), rows.bytes()))
         }
-        _ => None,
+        BulkCommand::Dump { .. } | BulkCommand::Keys { .. } | BulkCommand::Count => None,
     })
 }
 

@@ -114,9 +114,6 @@ impl Simulation {
         parsed: ParsedCommand,
         progress: &mut dyn Progress,
     ) -> CommandResult {
-        if self.budget.is_none() {
-            return self.apply(typed, parsed, progress);
-        }
         let entries = self.journal.past().count();
         let command = parsed.command.clone();
         let result = self.apply(typed.clone(), parsed, progress);

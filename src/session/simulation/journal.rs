@@ -23,7 +23,7 @@ use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::{ClusterConfig, Spoils};
 
 use super::narration::Narration;
-use crate::command::grammar::SimulatorCommand;
+use crate::command::grammar::TimeUse;
 use crate::command::numbers::counted;
 use crate::command::{Command, CommandError, Effect, InputSpool, KeptFile, escape};
 use crate::session::input::{LostStep, Typed, entered_by};
@@ -314,11 +314,8 @@ impl Entry {
 
     /// Returns the time that has passed, if this is a wait that Ctrl-C has stopped.
     pub fn interrupted_wait(&self) -> Option<Duration> {
-        use SimulatorCommand::{Advance, GoTo, WaitFailover};
-        let is_wait = matches!(
-            self.action,
-            Action::Execute(Command::Simulator(Advance { .. } | GoTo { .. } | WaitFailover), _)
-        );
+        let Action::Execute(command, _) = &self.action else { return None };
+        let is_wait = matches!(command.treatment().time, TimeUse::Waits | TimeUse::WaitsOrTravels);
         let Outcome { began, ended, .. } = self.outcome;
         if is_wait && self.was_interrupted() { Some(ended.since(began)) } else { None }
     }

@@ -24,7 +24,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, Stop};
 use super::narration::{self, Narration, Picture};
-use crate::command::grammar::{DataCommand, SimulatorCommand, TransactionCommand};
+use crate::command::grammar::{DataCommand, TransactionCommand};
 use crate::command::numbers::{plural, timespan};
 use crate::command::render::clients_sample;
 use crate::command::response::{PutResponse, TransactionResponse};
@@ -190,7 +190,7 @@ impl Player {
         }
 
         // The report of the clients that the command has stopped belongs before its response.
-        if stops_clients(command) && !entry.is_quiet() {
+        if command.treatment().stops_clients && !entry.is_quiet() {
             self.report_ended();
         }
 
@@ -405,11 +405,6 @@ impl Player {
         };
         Ok(verdict::judge(&self.cluster.inspect().history(), unread))
     }
-}
-
-/// Returns true if the command begins by stopping the clients that are running.
-pub fn stops_clients(command: &Command) -> bool {
-    matches!(command, Command::Simulator(SimulatorCommand::Clients(..)) | Command::CheckHistory)
 }
 
 /// Classifies a command by its declared `effect` and its `result`. `has_advanced` is true if time

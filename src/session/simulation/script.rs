@@ -21,8 +21,9 @@ use kvsim_sim::cluster::ClusterConfig;
 
 use super::Simulation;
 use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB};
+use crate::command::grammar::FileUse;
 use crate::command::numbers::duration_literal;
-use crate::command::{escape, paths, settings};
+use crate::command::{escape, settings};
 use crate::session::save::SavedScript;
 
 /// Returns the script that repeats the session up to its current state, without undone commands.
@@ -144,15 +145,14 @@ fn line(entry: &Entry) -> Option<String> {
 /// Returns the reason why the line of an entry may behave differently in the script.
 fn caveat(entry: &Entry) -> Option<String> {
     let Action::Execute(command, _) = &entry.action else { return None };
-    let problem = match command.written_file() {
+    let problem = match command.treatment().file {
         _ if entry.was_interrupted() && entry.interrupted_wait().is_none() => {
             "was stopped, and the script runs it to its end"
         }
-        Some(path) if paths::is_stream(path) => return None,
-        Some(_) => "fails while its file exists",
-        _ if command.stream_reader().is_some() => "needs the same standard input, and `--trust`",
-        _ if entry.file.is_some() => "needs its file to be unchanged",
-        _ => return None,
+        FileUse::Writes(_) => "fails while its file exists",
+        FileUse::ReadsStream { .. } => "needs the same standard input, and `--trust`",
+        FileUse::Reads if entry.file.is_some() => "needs its file to be unchanged",
+        FileUse::NoFile | FileUse::Reads | FileUse::WritesStream { .. } => return None,
     };
     Some(format!("`{}` {problem}", entry.text()))
 }

@@ -136,7 +136,7 @@ fn play(
 fn check_not_overruled(sweep: &Sweep, past: &[Entry]) -> Result<(), UsageError> {
     for entry in past {
         let Action::Execute(command, _) = &entry.action else { continue };
-        if let Some(name) = sweep.overruled_by(&command.changed_settings()) {
+        if let Some(name) = sweep.overruled_by(&command.treatment().settings) {
             let problem =
                 format!("this session sets `{name}` itself, with `{}`", entry.short_text());
             let hint = match command {

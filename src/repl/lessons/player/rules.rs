@@ -1,7 +1,9 @@
 //! Keeps a student to the commands that the open exercise allows.
 
 use super::Lesson;
-use crate::command::grammar::{self, JournalCommand, SimulatorCommand, TransactionCommand};
+use crate::command::grammar::{
+    self, JournalCommand, SimulatorCommand, TimeUse, TransactionCommand,
+};
 use crate::command::numbers::counted;
 use crate::command::{Command, Effect, ParsedCommand, UsageError};
 use crate::repl::lessons::exercise::split_words;
@@ -22,11 +24,8 @@ impl Lesson {
             let instead = "use a command without a file, because grading opens none".to_owned();
             return Err(UsageError::NotHere { command: spec.name, place: "homework", instead });
         }
-        let is_travel = matches!(
-            command,
-            Command::Journal(JournalCommand::Back { .. } | JournalCommand::Redo { .. })
-                | Command::Simulator(SimulatorCommand::GoTo { .. })
-        );
+        let is_travel =
+            matches!(command.treatment().time, TimeUse::Travels | TimeUse::WaitsOrTravels);
         let (moves, bytes) = self.simulation.size_since_checkpoint();
         let is_full = moves >= MAX_MOVES || bytes + text.len() > MAX_MOVES_KIB << 10;
         if is_full && !is_travel && *effect != Effect::Looks {

@@ -34,7 +34,8 @@ struct Solution;
 
 impl Driver for Solution {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        if parsed.command.needs_terminal() || parsed.command.runs_lines() || parsed.opens_file() {
+        let treatment = parsed.command.treatment();
+        if treatment.needs_terminal || treatment.runs_lines || parsed.opens_file() {
             return Err(not_here(parsed.spec.name, "a solution"));
         }
         Ok(())
