@@ -48,14 +48,14 @@ mod watch;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
-use std::rc::Rc;
 
 use kvsim_sim::history::Verdict;
 
 use self::complete::KnownNames;
 use self::console::Console;
+use self::course::{Classroom, Host};
 use self::driver::Driver;
-use self::lessons::{Chapter, Lesson, SeenSteps, Shelf, SolvedLessons};
+use self::lessons::Lesson;
 pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
@@ -81,17 +81,7 @@ pub use crate::session::simulation::SimulationOptions;
 pub(crate) struct Repl {
     console: Console,
     session: Box<dyn Session>,
-    /// The open lesson. It has its own session, and takes all commands until it is left.
-    lesson: Option<Lesson>,
-    shelf: Shelf,
-    solved_lessons: SolvedLessons,
-    seen_steps: SeenSteps,
-    /// The chapters of `kvsim ui FILE`, if that file is a lesson.
-    file_lesson: Option<Rc<[Chapter]>>,
-    /// True at a terminal and on the page, where a handout has an answer file.
-    is_attended: bool,
-    /// The file of `--save`, until the handout on the command line has taken it.
-    answer_path: Option<PathBuf>,
+    classroom: Classroom,
     /// The file of `--save`.
     save_at_end: Option<SaveTarget>,
     /// True if scripts and lessons may use any file.
@@ -100,7 +90,7 @@ pub(crate) struct Repl {
     sourcing: Vec<PathBuf>,
     /// True to omit the closing message.
     is_quiet: bool,
-    /// True for `--ephemeral`: neither the typed lines nor the solved lessons go to disk.
+    /// True for `--ephemeral`: the typed lines do not go to disk.
     is_ephemeral: bool,
     /// The name of the previous command, if it is about a file and has failed on data that is
     /// kept. The next command may rely on it, as `clear` does on `dump`.
@@ -135,7 +125,7 @@ impl Repl {
             }
         }
 
-        if let Some(lesson) = &mut self.lesson {
+        if let Some(lesson) = &mut self.classroom.lesson {
             lesson.show_progress(&mut self.console)?;
         }
         Ok(Flow::Continue)
@@ -152,7 +142,7 @@ impl Repl {
             Ok(flow) => flow,
             Err(error) => self.fail_in_lesson(error, solicited, driver)?,
         };
-        if let Err(error) = self.follow_lesson() {
+        if let Err(error) = self.in_classroom(Classroom::follow) {
             flow = self.fail_in_lesson(error, solicited, driver)?;
         }
 
@@ -184,7 +174,7 @@ impl Repl {
     /// on the current session. A failed command is printed. Only lesson and output errors are
     /// returned.
     fn route(&mut self, mut input: Input, driver: &mut dyn Driver) -> Result<Flow, CommandError> {
-        if let Some(lesson) = &mut self.lesson
+        if let Some(lesson) = &mut self.classroom.lesson
             && lesson.try_word(&input.typed.text, &mut self.console)?
         {
             return Ok(Flow::Continue);
@@ -198,7 +188,7 @@ impl Repl {
         }
 
         let file_command = input.find(Spec::is_file_command);
-        let outcome = match &mut self.lesson {
+        let outcome = match &mut self.classroom.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut *self.session, input, driver)?,
         };
@@ -221,7 +211,7 @@ impl Repl {
         let Ok(parsed) = &input.parsed else { return Ok(None) };
         if let Some(path) = parsed.command.treatment().written_file() {
             driver.allow(parsed)?;
-            self.check_not_answer_file(path)?;
+            self.classroom.check_not_answer_file(path)?;
         }
         match &parsed.command {
             Command::Nested(command) => {
@@ -231,7 +221,7 @@ impl Repl {
             }
             Command::Console(ConsoleCommand::Save { path, confirmed })
                 if save::is_script(path)
-                    && let Some(homework) = self.homework() =>
+                    && let Some(homework) = self.in_classroom(|it, host| it.homework(host)) =>
             {
                 driver.allow(parsed)?;
                 self.console.output.flush()?;
@@ -262,10 +252,11 @@ impl Repl {
             }
             (NestedCommand::Lesson { .. } | NestedCommand::Demo { .. }, None) => return Ok(None),
             (NestedCommand::Lesson { name: Some(name) }, Some(_)) => {
-                self.open_lesson(lessons::find_lesson(name, self.trusts_scripts)?.into())?;
+                let chapters = lessons::find_lesson(name, self.trusts_scripts)?.into();
+                self.in_classroom(|it, host| it.open(chapters, host))?;
             }
             (NestedCommand::Lesson { name: None }, Some(_)) => {
-                let list = lessons::list_lessons(&self.solved_lessons.numbers(), "lesson");
+                let list = lessons::list_lessons(&self.classroom.solved.numbers(), "lesson");
                 let result = self.current().answer(text.to_owned().into(), None, Ok(list));
                 driver.show(&mut self.console.output, Some("lesson"), &result)?;
             }
@@ -297,11 +288,10 @@ impl Repl {
         Ok(())
     }
 
-    /// Shares the solved lessons with the user's other sessions.
-    fn remember_solved_lessons(&mut self) {
-        if !self.is_ephemeral {
-            self.solved_lessons = SolvedLessons::for_user();
-        }
+    /// Lends the classroom the rest of the session.
+    fn in_classroom<T>(&mut self, act: impl FnOnce(&mut Classroom, &mut Host) -> T) -> T {
+        let Repl { classroom, console, session, save_at_end, .. } = self;
+        act(classroom, &mut Host { console, session: &mut **session, save_at_end })
     }
 
     /// Runs a line that a person has typed.
@@ -333,13 +323,7 @@ impl Repl {
         Repl {
             console,
             session,
-            lesson: None,
-            shelf: Shelf::default(),
-            solved_lessons: SolvedLessons::default(),
-            seen_steps: SeenSteps::default(),
-            file_lesson: None,
-            is_attended: options.is_interactive(),
-            answer_path: None,
+            classroom: Classroom::new(options),
             save_at_end,
             trusts_scripts,
             sourcing: Vec::new(),
@@ -419,7 +403,7 @@ impl Repl {
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
         self.console.stop_clients(&mut *self.session, &mut Batch::default());
 
-        self.close_answer_files();
+        self.classroom.close_answer_files(&mut self.console);
 
         // Defer errors, so that an early return cannot skip closing the cluster.
         let saved = match status {
@@ -472,14 +456,7 @@ impl Repl {
             return Ok(());
         }
 
-        let of_file = self.lesson_of_file().filter(|lesson| lesson.has_tasks());
-        let homework = of_file.map(|lesson| lesson.write_homework());
-        // If the user has run commands on their own cluster, save that and not the open lesson.
-        if self.has_used_own_cluster() {
-            self.lesson = None;
-        }
-
-        let saved = match homework.or_else(|| self.homework()) {
+        let saved = match self.in_classroom(Classroom::final_homework) {
             Some(homework) if target.is_script() => target.write_homework(homework)?,
             _ => self.current().save(&target, &mut NoProgress)?,
         };
@@ -489,7 +466,7 @@ impl Repl {
 
     /// Returns the session that takes the next command.
     fn current(&mut self) -> &mut dyn Session {
-        match &mut self.lesson {
+        match &mut self.classroom.lesson {
             Some(lesson) => &mut lesson.simulation,
             None => &mut *self.session,
         }
@@ -500,8 +477,12 @@ impl Repl {
         KnownNames {
             nodes: self.current().backend().node_names(),
             keys: self.console.used_keys.words(),
-            lesson_commands: if self.lesson.is_some() { Lesson::commands() } else { Vec::new() },
-            awaits_answer: self.lesson.as_ref().is_some_and(Lesson::is_at_question),
+            lesson_commands: if self.classroom.lesson.is_some() {
+                Lesson::commands()
+            } else {
+                Vec::new()
+            },
+            awaits_answer: self.classroom.lesson.as_ref().is_some_and(Lesson::is_at_question),
         }
     }
 
@@ -521,7 +502,8 @@ impl Repl {
 
         let may_undo =
             self.current().simulation().is_some_and(|simulation| simulation.may_travel());
-        let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
+        let may_abort =
+            !self.classroom.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
         let remedy = if may_abort && may_undo {
             "`abort` it, or undo that step with `back`"
         } else if may_abort {

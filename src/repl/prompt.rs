@@ -32,11 +32,12 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     let editor = LineEditor::for_prompt(has_color, history_file, repl.console.interrupt.clone())?;
     let is_driven = repl.console.output.format == OutputFormat::Json && !io::stdin().is_terminal();
     let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true, is_driven };
-    repl.remember_solved_lessons();
+    let has_page = false;
+    repl.classroom.remember_progress(has_page);
     offer_next_lesson(repl);
 
     while let Some(line) = prompt.read(repl)? {
-        prompt.shows_tips = repl.lesson.is_none();
+        prompt.shows_tips = repl.classroom.lesson.is_none();
         if repl.run_typed(typed_in(&line).as_bytes(), &mut prompt)? == Flow::Exit {
             break;
         }
@@ -51,8 +52,8 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
 
 /// Reminds a student who has begun the course of their place in it.
 fn offer_next_lesson(repl: &mut Repl) {
-    let solved = repl.solved_lessons.numbers();
-    let can_open = repl.lesson.is_none() && repl.session.simulation().is_some();
+    let solved = repl.classroom.solved.numbers();
+    let can_open = repl.classroom.lesson.is_none() && repl.session.simulation().is_some();
     if can_open
         && !solved.is_empty()
         && let Some(number) = lessons::first_unsolved(&solved)
@@ -136,7 +137,7 @@ impl Prompt {
 /// Returns the prompt, with the name of the current transaction: `kvsim t1> `. As in psql, `!`
 /// marks a transaction that cannot commit, because one of its steps has failed.
 fn prompt(repl: &mut Repl) -> String {
-    let prompt = if repl.lesson.is_some() { "lesson> " } else { PROMPT };
+    let prompt = if repl.classroom.lesson.is_some() { "lesson> " } else { PROMPT };
     let Some(transactions) = repl.current().transactions() else { return prompt.to_owned() };
     let mark = if transactions.failed_step().is_some() { "!" } else { "" };
     match transactions.current() {

@@ -83,8 +83,8 @@ pub(crate) fn lesson(
     let has_page = false;
     let mut repl = open::simulated(&in_memory, Printer::silent(), has_page)?;
     repl.console.set_output(options.printer());
-    repl.answer_path.clone_from(&options.save);
-    repl.open_lesson(chapters.into())?;
+    repl.classroom.answer_path.clone_from(&options.save);
+    repl.in_classroom(|it, host| it.open(chapters.into(), host))?;
     repl.run(options)
 }
 

@@ -22,7 +22,7 @@ use tempfile::TempPath;
 
 use self::panel::Panel;
 use super::complete::{self, KnownNames};
-use super::lessons::{self, Chapter, SeenSteps, read_chapters};
+use super::lessons::{self, Chapter, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
@@ -32,6 +32,7 @@ use crate::command::caveats::Caveats;
 use crate::command::{CommandError, escape, files, settings};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, FileLesson, ListedLesson, LiveState, PageData};
+use crate::repl::course::Classroom;
 use crate::server::http::ui::{Completion, OtherRing, PageInput, UiServer};
 use crate::session::simulation::Simulation;
 use crate::session::{Session, save};
@@ -63,12 +64,10 @@ pub(crate) fn run_ui(
 
     let has_page = true;
     let mut repl = super::open::simulated(&options, options.printer(), has_page)?;
-    repl.is_attended = true;
-    repl.answer_path = answer_path;
-    if !repl.is_ephemeral {
-        repl.seen_steps = SeenSteps::for_user();
-    }
-    repl.file_lesson = chapters.map(Rc::from);
+    repl.classroom.is_attended = true;
+    repl.classroom.answer_path = answer_path;
+    repl.classroom.remember_progress(has_page);
+    repl.classroom.file_lesson = chapters.map(Rc::from);
     let served = serve(&mut repl, &options.input, port, opens_browser);
     repl.console.set_output(options.printer());
     repl.end(served.map(|()| SessionStatus::Done))
@@ -86,8 +85,8 @@ fn serve(
         Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
     let mut terminal = repl.console.set_output(script_output);
     let page = LivePage::start(repl, port).map_err(|error| ReplError::Port(port, error))?;
-    if repl.file_lesson.is_some() {
-        repl.open_file_lesson()?;
+    if repl.classroom.file_lesson.is_some() {
+        repl.in_classroom(Classroom::open_file_lesson)?;
     } else if let LineSource::File(path) = input {
         let script = Script::open(path, repl.trusts_scripts)?;
         script::run(repl, script, &mut Batch::default())?;
@@ -96,7 +95,6 @@ fn serve(
     // From here on the page shows the responses, which it takes from the recording.
     repl.console.set_output(Printer::silent());
     repl.console.has_page = true;
-    repl.remember_solved_lessons();
     let mut panel = Panel::default();
     if let LineSource::Text(line) = input
         && line == OPENING
@@ -172,7 +170,7 @@ impl LivePage {
 
     /// Gives the server the current state of the session.
     fn publish(&self, repl: &mut Repl, panel: &Panel) -> io::Result<()> {
-        repl.keep_answers()?;
+        repl.classroom.keep_answers(&mut repl.console)?;
         repl.console.output.sync_disk()?;
         *self.names.lock().unwrap_or_else(PoisonError::into_inner) = repl.names();
         self.server.publish(live_state(repl, panel));
@@ -245,16 +243,16 @@ fn lesson_in(options: &SessionOptions) -> Result<Option<Vec<Chapter>>, CommandEr
 
 /// Returns all that the page draws: the recording and the state of the controls.
 fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
-    let solved = repl.solved_lessons.numbers().into_iter().collect();
+    let solved = repl.classroom.solved.numbers().into_iter().collect();
     let mut controls = Controls { solved, ..panel.controls() };
-    if let Some(chapters) = repl.file_lesson.clone() {
+    if let Some(chapters) = repl.classroom.file_lesson.clone() {
         controls.file_lesson = Some(FileLesson {
             title: chapters[0].title.clone(),
-            is_open: repl.lesson.as_ref().is_some_and(|lesson| lesson.plays(&chapters)),
-            handout: repl.lesson_of_file().and_then(|lesson| lesson.handout()),
+            is_open: repl.classroom.lesson.as_ref().is_some_and(|lesson| lesson.plays(&chapters)),
+            handout: repl.classroom.lesson_of_file().and_then(|lesson| lesson.handout()),
         });
     }
-    if let Some(lesson) = &repl.lesson {
+    if let Some(lesson) = &repl.classroom.lesson {
         controls.lesson = Some(lesson.waits_for());
         controls.allowed = lesson.allowed();
         controls.goals = lesson.goals().into_iter().map(|goal| (goal.text, goal.is_met)).collect();

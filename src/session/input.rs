@@ -28,8 +28,8 @@ pub struct Input {
 #[derive(Clone, Default)]
 pub struct Typed {
     pub text: String,
-    /// The trailing comment for its line in a saved script.
-    pub comment: &'static str,
+    /// True if a lesson has typed it, and not the user.
+    pub is_by_lesson: bool,
     /// True if recordings omit the response.
     pub is_quiet: bool,
     /// True if a person has typed it on a line of its own.
@@ -40,6 +40,10 @@ pub struct Typed {
     /// What becomes of a hint that suggests a command, if the statement fails when it runs.
     pub suggestions: Suggestions,
 }
+
+/// The trailing comment that marks a lesson's own lines in a saved script. Grading skips these
+/// lines.
+pub const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 
 /// The cluster does not know which commands an exercise allows, so a lesson overrules its hints.
 #[derive(Clone, Copy, Default)]

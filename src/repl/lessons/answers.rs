@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::chapters::{Chapter, marks_handout};
 use super::homework::{Marker, Place, SKIPPED, SOLVED, Task, tasks};
-use super::player::TYPED_BY_LESSON;
 use crate::command::escape;
 use crate::command::files::MAX_TEXT_MIB;
 use crate::repl::lines::Script;
+use crate::session::input::TYPED_BY_LESSON;
 use crate::session::input::parse_line;
 
 /// The content of a student's file.

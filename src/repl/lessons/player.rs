@@ -643,7 +643,7 @@ impl Lesson {
             Teacher { access: self.course.chapters[self.chapter].access.clone(), is_quiet };
         for mut input in parse_line(line.as_bytes()) {
             input.check(|parsed, text| Ok(self.allow(parsed, text)?));
-            input.typed.comment = TYPED_BY_LESSON;
+            input.typed.is_by_lesson = true;
             input.typed.is_quiet = is_quiet;
             // The student could not follow a suggestion here, and it may give an exercise away.
             if !self.course.is_demo {
@@ -892,9 +892,6 @@ impl Driver for Teacher {
 
 /// A release build runs that many events in some seconds.
 const EXERCISE_BUDGET: u64 = 10_000_000;
-/// The trailing comment that marks the lesson's own lines in a saved script. Grading skips these
-/// lines.
-pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
 const SKIPPED_WITHOUT_SOLUTION: &str =
     "This exercise comes without a solution, so the next steps may not match the cluster.";

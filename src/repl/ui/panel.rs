@@ -5,6 +5,7 @@ use std::io;
 use crate::command::grammar::{ConsoleCommand, JournalCommand, SimulatorCommand};
 use crate::command::{Command, CommandError, CommandResult, Effect, ParsedCommand};
 use crate::page::{Controls, InputOutcome};
+use crate::repl::course::Classroom;
 use crate::repl::driver::{Driver, USE_TERMINAL, not_here};
 use crate::repl::lessons::Lesson;
 use crate::repl::{Printer, Repl};
@@ -57,7 +58,7 @@ impl Panel {
 
     pub fn on_input(&mut self, repl: &mut Repl, input: PageInput) -> io::Result<()> {
         repl.console.interrupt.set(false);
-        let is_lesson = repl.lesson.is_some();
+        let is_lesson = repl.classroom.lesson.is_some();
         let Some(simulation) = repl.current().simulation() else { return Ok(()) };
         // End the `advance` that the ticks have been extending, so that the journal has it.
         simulation.stop_time();
@@ -69,7 +70,7 @@ impl Panel {
         }
         if let PageInput::Seen(SeenStep { title, step }) = input {
             if title == simulation.title {
-                repl.keep_seen_step(step);
+                repl.classroom.keep_seen_step(step);
             }
             return Ok(());
         }
@@ -91,7 +92,8 @@ impl Panel {
             }
             PageInput::FileLesson(task) => {
                 (self.speed, self.dropped) = (0.0, None);
-                self.notice = repl.open_file_lesson().err().as_ref().map(sentence_of);
+                self.notice =
+                    repl.in_classroom(Classroom::open_file_lesson).err().as_ref().map(sentence_of);
                 if let Some(number) = task
                     && self.notice.is_none()
                 {
@@ -177,7 +179,7 @@ impl Panel {
             self.dropped = earlier.or(Some(present));
             self.notice = summary;
             // In a lesson, time passes only by a command, because a goal may depend on it.
-            if moment.is_fault && repl.lesson.is_none() {
+            if moment.is_fault && repl.classroom.lesson.is_none() {
                 self.show_outcome(repl)?;
             }
         }
@@ -308,7 +310,7 @@ impl Driver for Panel {
 /// Returns the title of the session on the page, and the place in its lesson.
 fn place_of(repl: &mut Repl) -> (Option<String>, Option<(usize, usize)>) {
     let title = repl.current().simulation().map(|simulation| simulation.title.clone());
-    (title, repl.lesson.as_ref().map(Lesson::place))
+    (title, repl.classroom.lesson.as_ref().map(Lesson::place))
 }
 
 /// Returns an error and its hint as one line.

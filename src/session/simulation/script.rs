@@ -24,6 +24,7 @@ use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB};
 use crate::command::grammar::FileUse;
 use crate::command::numbers::duration_literal;
 use crate::command::{escape, settings};
+use crate::session::input::TYPED_BY_LESSON;
 use crate::session::save::SavedScript;
 
 /// Returns the script that repeats the session up to its current state, without undone commands.
@@ -63,12 +64,20 @@ impl Simulation {
         let entries = script_order(recent.filter(|entry| entry.had_effect()));
         entries.into_iter().flat_map(lines_of).collect()
     }
+
+    /// Returns true if a lesson has typed some of those lines.
+    pub fn has_lesson_moved(&self) -> bool {
+        let mut recent = self.journal.past().skip(self.journal.checkpoint());
+        recent.any(|entry| {
+            entry.had_effect() && entry.typed.as_ref().is_some_and(|typed| typed.is_by_lesson)
+        })
+    }
 }
 
 /// Returns the lines that repeat an entry, with their comments. The script may need none.
 fn lines_of(entry: &Entry) -> Vec<String> {
     let (Some(typed), Some(line)) = (&entry.typed, line(entry)) else { return Vec::new() };
-    let comment = typed.comment;
+    let comment = if typed.is_by_lesson { TYPED_BY_LESSON } else { "" };
     let mut lines = vec![format!("{line}{comment}")];
     // `goto` stopped this command halfway, so the script goes back to that time.
     if let Some(time) = entry.stopped_at() {

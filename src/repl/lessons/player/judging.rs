@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Ending, Lesson, TYPED_BY_LESSON};
+use super::{Ending, Lesson};
 use crate::command::CommandError;
 use crate::command::numbers::{counted, duration_literal};
 use crate::repl::console::Console;
@@ -132,8 +132,8 @@ impl Lesson {
 
     /// Returns the student's moves in the current exercise, or `None` if the lesson has made some.
     fn own_moves(&self) -> Option<Vec<String>> {
-        let moves = self.simulation.lines_since_checkpoint();
-        if moves.iter().any(|line| line.ends_with(TYPED_BY_LESSON)) { None } else { Some(moves) }
+        let simulation = &self.simulation;
+        if simulation.has_lesson_moved() { None } else { Some(simulation.lines_since_checkpoint()) }
     }
 }
 

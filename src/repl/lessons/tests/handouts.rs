@@ -16,6 +16,7 @@ use super::{Keyboard, Output, exercises, offered_moves, solution_of};
 use crate::command::response::Grade;
 use crate::command::{CommandError, FileAccess};
 use crate::repl::console::Console;
+use crate::repl::course::Classroom;
 use crate::repl::{OutputFormat, Printer, Repl, SessionOptions, open};
 
 /// Each exercise of the first cluster changes what the next one needs.
@@ -79,12 +80,12 @@ impl Desk {
         let printer = Printer::to(OutputFormat::Text, screen(), screen());
         let mut repl = open::simulated(&SessionOptions::default(), printer, self.has_page).unwrap();
         repl.console.has_page = self.has_page;
-        repl.is_attended = true;
-        repl.answer_path = Some(self.file());
+        repl.classroom.is_attended = true;
+        repl.classroom.answer_path = Some(self.file());
         let is_trusted = true;
         let chapters = read_chapters(&self.folder.path().join("handout.kvsim"), is_trusted)?;
-        repl.file_lesson = Some(chapters.into());
-        repl.open_file_lesson()?;
+        repl.classroom.file_lesson = Some(chapters.into());
+        repl.in_classroom(Classroom::open_file_lesson)?;
         Ok(repl)
     }
 
@@ -369,9 +370,9 @@ fn take_at_random(mut desk: Desk, has_page: bool, runner: &mut TestRunner) {
         }
         desk.screen.0.borrow_mut().extend(format!("lesson> {line}\n").bytes());
         desk.types(&mut repl, &line);
-        while repl.lesson.is_none() {
+        while repl.classroom.lesson.is_none() {
             repl.console.interrupt.set(false);
-            let _ = repl.open_file_lesson();
+            let _ = repl.in_classroom(Classroom::open_file_lesson);
         }
     }
 
