@@ -11,6 +11,9 @@
 
 #[cfg(target_os = "linux")]
 mod linux;
+#[cfg(all(test, target_os = "linux"))]
+#[path = "../tests/integration/skipped.rs"]
+mod skipped;
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
@@ -86,7 +89,7 @@ impl Users {
     /// Returns users that do not include this process, so that a test is a stranger even as root.
     #[cfg(all(test, target_os = "linux"))]
     pub fn others() -> Option<Users> {
-        let (sockets, _) = SocketTable::open().expect("a port and a descriptor")?;
+        let (sockets, _) = SocketTable::for_test()?;
         Some(Users::Only { uids: [u32::MAX; 2], sockets: Arc::new(sockets) })
     }
 }

@@ -145,6 +145,18 @@ const DEFAULT_OVERFLOW_UID: u32 = 65_534;
 const MAX_REPLY_BYTES: usize = 1_024;
 
 #[cfg(test)]
+impl SocketTable {
+    /// Like [`SocketTable::open`], and skips the test in a sandbox that has no table.
+    pub(super) fn for_test() -> Option<(SocketTable, u32)> {
+        let opened = SocketTable::open().expect("a port and a descriptor");
+        if opened.is_none() {
+            super::skipped::skipped("this system cannot tell who connects");
+        }
+        opened
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use std::net::Shutdown;
 
@@ -152,10 +164,7 @@ mod tests {
 
     /// A table, its own user and a server. `None` in a sandbox that has no table.
     fn setting() -> Option<(SocketTable, u32, TcpListener, SocketAddr)> {
-        let Some((table, own_uid)) = SocketTable::open().unwrap() else {
-            eprintln!("skipped: this system cannot tell who connects");
-            return None;
-        };
+        let (table, own_uid) = SocketTable::for_test()?;
         let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = server.local_addr().unwrap();
         Some((table, own_uid, server, address))
@@ -198,7 +207,7 @@ mod tests {
         let Some((table, own_uid, server, address)) = setting() else { return };
         let mapped = (Ipv4Addr::LOCALHOST.to_ipv6_mapped(), address.port());
         let Ok(_client) = TcpStream::connect(mapped) else {
-            return eprintln!("skipped: this system has no IPv6");
+            return crate::users::skipped::skipped("this system has no IPv6");
         };
         let (_accepted, remote) = server.accept().unwrap();
         assert_eq!(table.client_uid(remote, address), Some(own_uid));

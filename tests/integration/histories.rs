@@ -34,7 +34,7 @@ pub(crate) fn json_verdict(events: &[Json]) -> Json {
 #[ignore = "slow"]
 fn recorded_histories_get_known_verdicts() {
     let Some(data) = std::env::var_os("KVSIM_TEST_DATA") else {
-        eprintln!("skipped: KVSIM_TEST_DATA names no directory with recorded histories");
+        crate::skipped::skipped("KVSIM_TEST_DATA names no directory with recorded histories");
         return;
     };
 

@@ -14,6 +14,7 @@ mod experiments;
 mod fuzzing;
 mod histories;
 mod processes;
+mod skipped;
 
 // Cargo builds an example either as a program or as a test. `cli::simulate` needs the program, so
 // its unit tests run here.

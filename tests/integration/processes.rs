@@ -488,10 +488,7 @@ fn lost_topology_is_not_mistaken_for_removal() {
 
 #[test]
 fn full_disk_restart_is_read_only() {
-    let Some(disk) = SmallDisk::mount(1) else {
-        println!("skipped: a small disk cannot be mounted here");
-        return;
-    };
+    let Some(disk) = SmallDisk::mount(1) else { return };
     let mut world = World::new();
     let node = Node::new();
     world.disks.insert(node.port, disk);

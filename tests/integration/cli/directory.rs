@@ -444,22 +444,8 @@ fn undo_persists_and_stops_at_session_start() {
 #[cfg(target_os = "linux")]
 #[test]
 fn full_disk_opens_read_only() {
-    struct Mounted(tempfile::TempDir);
-    impl Drop for Mounted {
-        fn drop(&mut self) {
-            let _ = Command::new("umount").arg(self.0.path()).status();
-        }
-    }
-    let small = Mounted(temporary());
-    let mount = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"])
-        .arg(small.0.path())
-        .output();
-    if !mount.is_ok_and(|mounted| mounted.status.success()) {
-        println!("skipped: a small disk cannot be mounted here");
-        return;
-    }
-    let folder = small.0.path();
+    let Some(small) = crate::processes::world::SmallDisk::mount(1) else { return };
+    let folder = small.root();
     let (code, _, said) = on_directory(folder, "put a 1", &[]);
     assert_eq!(code, Some(0), "{said}");
     // Until not even a small record fits.
@@ -487,9 +473,7 @@ fn full_disk_opens_read_only() {
 #[cfg(target_os = "linux")]
 #[test]
 fn undo_on_full_disk_loses_nothing() {
-    let Some(small) = crate::processes::world::SmallDisk::mount(1) else {
-        return println!("skipped: a small disk cannot be mounted here");
-    };
+    let Some(small) = crate::processes::world::SmallDisk::mount(1) else { return };
     let folder = temporary();
     let lines: String = (0..240).map(|key| format!("{key}\t{}\n", "x".repeat(1_000))).collect();
     fs::write(folder.path().join("in.tsv"), lines).expect("a file");

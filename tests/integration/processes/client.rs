@@ -504,7 +504,7 @@ fn three_nodes_and_client_need_no_flags() {
     let _reservation =
         world::patiently("the ports are free", || UdpSocket::bind(nodes[0].address()).ok());
     if nodes.iter().any(|node| TcpListener::bind(node.address()).is_err()) {
-        eprintln!("skipped: one of the ports 8081 to 8083 is in use");
+        crate::skipped::skipped("one of the ports 8081 to 8083 is in use");
         return;
     }
 

@@ -39,13 +39,10 @@ fn history_is_linearizable_under_random_faults() {
     let mut world = World::new();
     let links = Links::new();
     if links.is_none() {
-        println!("skipped: links cannot be cut here");
+        crate::skipped::skipped("links cannot be cut here");
     }
     world.has_groups = links.is_some();
     world.room = SmallDisk::mount(1).map(|_| DISK_MEBIBYTES);
-    if world.room.is_none() {
-        println!("skipped: small disks cannot be mounted here");
-    }
 
     let nodes = world.cluster(3);
     miss_large_values(&mut world, &nodes);

@@ -31,7 +31,7 @@ impl User {
 
     fn new(uid: u32) -> Option<User> {
         if !geteuid().is_root() {
-            eprintln!("skipped: only root can act as another user");
+            crate::skipped::skipped("only root can act as another user");
             return None;
         }
         let home = TempDir::new().unwrap();
@@ -305,7 +305,7 @@ fn node_that_cannot_tell_says_so_and_serves_everybody() {
         command
     };
     if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: this system has no user namespaces");
+        return crate::skipped::skipped("this system has no user namespaces");
     }
     let mut world = World::new();
     let node = Node::new();

@@ -47,7 +47,7 @@ impl Node {
 pub(crate) struct SmallDisk(TempDir);
 
 impl SmallDisk {
-    /// With room for so many MiB; `None` where that cannot be.
+    /// With room for so many MiB; `None` where that cannot be, which skips the test.
     pub(crate) fn mount(mebibytes: usize) -> Option<SmallDisk> {
         let disk = SmallDisk(TempDir::new().unwrap());
         let size = format!("size={mebibytes}m");
@@ -55,7 +55,15 @@ impl SmallDisk {
             .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
             .arg(disk.0.path())
             .output();
-        if mounted.ok()?.status.success() { Some(disk) } else { None }
+        if !mounted.is_ok_and(|mounted| mounted.status.success()) {
+            crate::skipped::skipped("a small disk cannot be mounted here");
+            return None;
+        }
+        Some(disk)
+    }
+
+    pub(crate) fn root(&self) -> &std::path::Path {
+        self.0.path()
     }
 
     /// Where a node may have its files.

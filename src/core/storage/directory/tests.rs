@@ -1,5 +1,9 @@
 //! Tests for creating, reopening, locking and validating data directories.
 
+#[cfg(unix)]
+#[path = "../../../../tests/integration/skipped.rs"]
+mod skipped;
+
 use std::collections::BTreeSet;
 
 use super::super::disk::{FaultyDisk, MemoryDisk};
@@ -317,7 +321,7 @@ fn read_only_directory_is_refused() {
     let opened = Directory::open(&path, &FRESH).map(|_| ());
     fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
     if is_superuser {
-        return println!("skipped: root can write to any directory");
+        return skipped::skipped("root can write to any directory");
     }
     assert_eq!(opened.unwrap_err().code(), "KV-E122");
     assert_eq!(entries(&path), BTreeSet::new());

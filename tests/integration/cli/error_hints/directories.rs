@@ -353,9 +353,7 @@ fn e110_directory_opens_after_lock_release() {
 
 #[test]
 fn e120_freed_space_admits_directory() {
-    let Some(disk) = SmallDisk::mount(1) else {
-        return println!("skipped: a small disk cannot be mounted here");
-    };
+    let Some(disk) = SmallDisk::mount(1) else { return };
     let (workspace, directory) = (Workspace::new(), disk.directory());
     let flags = ["--data-dir", directory.to_str().unwrap()];
     disk.fill();
@@ -384,7 +382,7 @@ fn e122_permitted_file_can_be_read() {
     if !unprivileged("\"$0\" --version").status.success()
         || unprivileged("cat d/FORMAT").status.success()
     {
-        return println!("skipped: root cannot give up its capabilities here");
+        return crate::skipped::skipped("root cannot give up its capabilities here");
     }
 
     let count = "\"$0\" -c count --data-dir d";
