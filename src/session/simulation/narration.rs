@@ -83,6 +83,8 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
                 page::verdict_with_pictures(&cluster.inspect().history(), verdict, notes);
             (text.into_bytes(), pictures)
         }
+        // The page wraps the paragraphs and lists of a help text better than a terminal can.
+        Ok(help @ Response::Help(_)) => (text::render(help, TextStyle::default()), Vec::new()),
         Ok(response) => (text::render(response, style), Vec::new()),
         Err(error) => (text::error(error, None, style), Vec::new()),
     };

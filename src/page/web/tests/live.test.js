@@ -214,5 +214,5 @@ pageTest("the scenarios stay, and follow their key to its new replicas", async (
   await shows(page, ".caption h2", "left is hidden by right");
 
   await type(page, "kill node2");
-  await shows(page, ".scenarios :disabled", "A node dies");
+  await shows(page, '.scenarios [aria-disabled="true"]', "A node dies");
 });

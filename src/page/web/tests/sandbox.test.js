@@ -290,6 +290,7 @@ pageTest("a new answer can be read whole, beside an open panel", async (page, t)
   for (const [line, text] of [
     ["heal", "Hidden by"],
     ["show", "primaries"],
+    ["addnode node4; stats", "misses"],
   ]) {
     await type(page, line);
     await shows(page, ".answer", text);

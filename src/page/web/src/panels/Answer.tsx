@@ -66,7 +66,11 @@ function Aligned({ lines }: { lines: string[] }) {
       </>
     );
   return (
-    <pre class="aligned" style={{ "--columns": widthOf(lines) }} tabIndex={isWide ? 0 : undefined}>
+    <pre
+      class={classes({ aligned: true, wide: isWide })}
+      style={{ "--columns": widthOf(lines) }}
+      tabIndex={isWide ? 0 : undefined}
+    >
       {words(lines.join("\n"))}
     </pre>
   );
