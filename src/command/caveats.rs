@@ -34,7 +34,7 @@ pub enum Caveat {
     },
     /// The number of successes behind each percentile that has too few.
     FewRequests(BTreeMap<&'static str, u64>),
-    /// Some intervals of `--every`, or seconds of the live charts, have too few successes for their p99.
+    /// Some intervals of `--every` or of the live charts have too few successes for their p99.
     SparseIntervals {
         intervals: usize,
     },

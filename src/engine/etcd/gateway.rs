@@ -253,7 +253,7 @@ fn no_login(node: &Endpoint) -> Error {
 
 /// The address of a member that has advertised none yet.
 pub const NO_ADDRESS: &str = "?";
-pub const LIST_HTTP_PORTS: &str = "if etcd runs with `--listen-client-http-urls`, list that port of \
-                               each member, as in `--connect etcd://HOST:PORT,HOST:PORT`";
+pub const LIST_HTTP_PORTS: &str = "if etcd runs with `--listen-client-http-urls`, list that port \
+                                   of each member, as in `--connect etcd://HOST:PORT,HOST:PORT`";
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;

@@ -601,7 +601,7 @@ impl<'a> Inspector<'a> {
         recorder.traffic.last_seconds(self.world.now)
     }
 
-    /// Gives `members` the hues that the nodes of their names have in the recording, if any is made.
+    /// Gives `members` the hues that their names have in the recording, if one is made.
     #[doc(hidden)]
     pub fn paint(&self, members: &[Member]) -> Vec<RingMember> {
         let hues = self.observers.recorder.as_ref().map(|recorder| recorder.hues());

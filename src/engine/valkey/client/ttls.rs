@@ -45,8 +45,8 @@ pub fn read(connection: &mut Connection, keys: &[&[u8]]) -> Result<Vec<Option<Ti
 }
 
 /// Reads a large value. The server keeps a copy of a reply until it is sent, and might evict keys
-/// to make room, so the value comes in pieces. Returns `None` if it has changed meanwhile, or if the
-/// server refuses that.
+/// to make room, so the value comes in pieces. Returns `None` if it has changed meanwhile, or if
+/// the server refuses that.
 pub fn read_large(connection: &mut Connection, key: &[u8]) -> Result<Option<Timed>, Error> {
     let Some(value) = read_pieces(connection, key)? else { return Ok(None) };
     let ttl = connection.send(&[b"PTTL", key], false)?;
