@@ -42,7 +42,7 @@ pub static SPECS: &[Spec] = &[
             "Writes a value to the key's replicas, and waits until enough of them have \
              acknowledged it (by default a quorum, 2 of 3). The time shown is that wait. The \
              simulator then also waits for the other healthy replicas, unless the level is below a \
-             majority, or R + W ≤ N. The node in brackets is the first replica that stored the \
+             majority, or R + W <= N. The node in brackets is the first replica that stored the \
              value. If a replica is down, the coordinator keeps the write as a hint and delivers \
              it later (see `help hint`).",
         )
