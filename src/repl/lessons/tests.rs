@@ -74,7 +74,8 @@ fn check_claims(number: usize, student: &mut Student) {
         13 => student.has_seen("--consistency all\nbob\n"),
         14 => {
             assert_eq!(student.down(), ["node1", "node3", "node5"]);
-            assert_eq!(student.cluster().inspect().keys(Some("node7")).unwrap().len(), 1_000);
+            let newest = student.cluster().members().pop().unwrap();
+            assert_eq!(student.cluster().inspect().keys(Some(&newest)).unwrap().len(), 1_000);
             student.sees("get key1", "value1");
         }
         15 => student.has_seen("kvsim> get apple\nv1\n"),
