@@ -218,6 +218,8 @@ pub struct Controls {
     pub can_redo: bool,
     /// True if `back` has a change to undo.
     pub can_go_back: bool,
+    /// True if a fault after Pause may strike within the last command.
+    pub can_strike_last: bool,
     /// The number of inputs that could have changed the session. It tells the page that an update
     /// is the result of its input, and not just of passing time.
     pub inputs: u64,

@@ -277,6 +277,8 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     controls.free_key = free_key(cluster);
     controls.can_redo = simulation.can_redo();
     controls.can_go_back = simulation.count_changes() > 0;
+    controls.can_strike_last =
+        simulation.data_dir().is_none() && !simulation.last_command_has_many_keys();
     LiveState { recording: simulation.recording(), controls }
 }
 

@@ -146,7 +146,8 @@ impl Panel {
         let present = simulation.branch();
         // After several steps back without a change, Undo returns to before the first.
         let has_changed = !simulation.can_redo();
-        let summary = match simulation.continue_from(moment.commands, moment.virtual_us) {
+        let PastMoment { commands, virtual_us, is_fault, .. } = moment;
+        let summary = match simulation.continue_from(commands, virtual_us, is_fault) {
             Ok(summary) => summary,
             // The line was meant for the past, so it must not run in the present.
             Err(error) => {
@@ -179,7 +180,7 @@ impl Panel {
             self.dropped = earlier.or(Some(present));
             self.notice = summary;
             // In a lesson, time passes only by a command, because a goal may depend on it.
-            if moment.is_fault && repl.classroom.lesson.is_none() {
+            if is_fault && repl.classroom.lesson.is_none() {
                 self.show_outcome(repl)?;
             }
         }
@@ -208,7 +209,7 @@ impl Panel {
 
         repl.run_typed(line, self)?;
         if let Some(Question { text, statement }) = &mut self.question
-            && parse_typed(line).last().is_some_and(|last| last.typed.text != *statement)
+            && parse_typed(line).last().is_some_and(|last| !statement.starts_with(&last.typed.text))
         {
             text.push_str(" The rest of the line is skipped.");
         }

@@ -20,6 +20,7 @@ use std::mem;
 use std::sync::Arc;
 
 use kvsim_core::types::{Duration, ErrorCode, Time};
+use kvsim_sim::api::RequestSender;
 use kvsim_sim::api::{ClusterConfig, Spoils};
 
 use super::narration::Narration;
@@ -274,6 +275,12 @@ impl Entry {
     /// Returns false for a paragraph, and for an automatic `advance`.
     pub fn is_command(&self) -> bool {
         self.typed.is_some() && !self.is_automatic
+    }
+
+    /// Returns true if the command sends its requests bit by bit, so that a stop drops the rest.
+    pub fn has_many_keys(&self) -> bool {
+        let Action::Execute(command, _) = &self.action else { return false };
+        matches!(command.treatment().sender, Some(RequestSender::ManyKeys))
     }
 
     /// Returns true if the command's output is hidden.

@@ -191,13 +191,15 @@ impl Simulation {
 
     /// Goes back to a point that the user has chosen on the web page's timeline. The point is at
     /// `time`, after the first `commands` commands of the page's recording. The last of those is
-    /// never dropped: it stops there, or runs to its end if it cannot stop.
+    /// never dropped: it stops there, or runs to its end if it cannot stop. Before a fault, it also
+    /// runs to its end if a stop would leave some of its keys out.
     ///
     /// Returns a summary of what was undone, unless that point is the present.
     pub fn continue_from(
         &mut self,
         commands: usize,
         time: Time,
+        is_for_fault: bool,
     ) -> Result<Option<String>, CommandError> {
         self.stop_time();
         let past = self.replayable_past().map_err(cannot_go_back)?;
@@ -206,9 +208,12 @@ impl Simulation {
 
         let mut time = time.max(self.earliest());
         let running = past[..begun_count].iter().rfind(|entry| entry.is_command());
-        if let Some(Entry { outcome, .. }) = running {
+        if let Some(entry @ Entry { outcome, .. }) = running {
             // A command that stops at its very first instant has sent nothing.
             time = time.max(outcome.ended.min(outcome.began + Duration::from_micros(1)));
+            if is_for_fault && entry.has_many_keys() {
+                time = time.max(outcome.ended);
+            }
         }
         let has_undone = self
             .undo_after(&past, begun_count, time, Unstoppable::Keep, &mut NoProgress)
@@ -233,6 +238,11 @@ impl Simulation {
             counted(dropped as u64, "later command")
         };
         Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(now))))
+    }
+
+    /// Returns true if a fault cannot strike within the last command.
+    pub fn last_command_has_many_keys(&self) -> bool {
+        self.journal.past().rfind(|entry| entry.is_command()).is_some_and(Entry::has_many_keys)
     }
 
     /// Lets time run until the requests or the ring change of a stopped command have ended. A

@@ -268,6 +268,8 @@ fn fault_at_the_first_instant_keeps_the_command_and_shows_its_outcome() {
         ("put a 1", "del a", "Deleted"),
         ("fill 100", "addnode node4", "node4"),
         ("begin", "get a", "(nil)"),
+        ("get a", "fill 500", "Wrote 500 keys"),
+        ("get a", "mput a 1 b 2 c 3", "Wrote 3 keys"),
     ] {
         let mut ui = Ui::start(&[]);
         ui.run(&format!("{before}; {line}"));
@@ -298,7 +300,9 @@ fn slider_asks_before_fewer_replicas_undo_a_write() {
     assert_eq!(drag(3), (json!(3), None));
     let (replicas, question) = drag(2);
     assert_eq!(replicas, 3);
-    assert!(question.unwrap().contains("`put b 2 --consistency 3` and 1 later write would fail"));
+    let question = question.unwrap();
+    assert!(question.contains("`put b 2 --consistency 3` and 1 later write would fail"));
+    assert!(!question.contains("rest of the line"), "{question}");
 
     ui.post("/confirm", "true");
     assert_eq!(ui.wait(|_| true)["settings"]["replicas"], 2);

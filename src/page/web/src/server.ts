@@ -141,10 +141,10 @@ export const target = computed(() =>
   past.value ? cluster.value : clusterAt(pace.value, run.value.events.length - 1, false),
 );
 
-/** True if a fault strikes at the moment shown. After Pause it does, unless that would drop a command or saved data. */
+/** True if a fault strikes at the moment shown. After Pause it does, unless that would drop keys or a command. */
 export const strikesPast = computed(() => {
   if (viewpoint.value.mode !== "paused") return !!past.value;
-  return shownMoment.value?.commands === commands.value.length && !controls.value.data_dir;
+  return shownMoment.value?.commands === commands.value.length && !!controls.value.can_strike_last;
 });
 
 function prepare(line: string) {

@@ -32,7 +32,9 @@ export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
           : `Messages of ${single ? operationName(single.start) : keyLabel(key) || "a key"}`
       }
     >
-      {mark && isRewound.value && data.mode === "live" && <p>The picture has gone back to that moment.</p>}
+      {mark && isRewound.value && data.mode === "live" && (
+        <p class="reason">The picture has gone back to that moment.</p>
+      )}
       {mark && <Reason mark={mark} />}
       <div class="diagram" ref={list} style={{ "--columns": columns.length }}>
         {rows.length ? (

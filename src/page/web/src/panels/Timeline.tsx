@@ -24,9 +24,9 @@ import {
   step,
   toEnd,
 } from "../player";
-import { confirm, continueHere, controls, past, strikesPast, togglePlay, undo } from "../server";
+import { confirm, continueHere, controls, past, togglePlay, undo } from "../server";
 import { chapter, chapters, openChapter, showsMore } from "../view";
-import { classes, IconButton, IN_PAST, MarkSymbol, Prose, useSize } from "./parts";
+import { classes, IconButton, MarkSymbol, Prose, useSize } from "./parts";
 import { Plot, PlotCaption } from "./Plot";
 import { Sliders } from "./Sliders";
 
@@ -132,7 +132,6 @@ export function Notice() {
           </button>
         </p>
       )}
-      {strikesPast.value && !past.value && <p class="notice">While you pause, a fault strikes {IN_PAST}.</p>}
       {question && (
         <p class="notice question">
           <Prose text={question} /> <button onClick={() => confirm(true)}>Yes</button>{" "}

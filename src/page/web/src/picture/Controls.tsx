@@ -6,6 +6,7 @@ import { isAtExercise, isOffered } from "../offers";
 import { partitionCommand, unusedName } from "../panels/Actions";
 import { classes, CommandButton, Icon, IN_PAST } from "../panels/parts";
 import { cluster, currentStep, data } from "../player";
+import { strikesPast } from "../server";
 import { side } from "../view";
 
 /** In a lesson, only an exercise has controls. */
@@ -47,6 +48,7 @@ export function Controls() {
         </button>
       )}
       {offers("heal") && hasFault && <CommandButton line="heal" />}
+      {isOperable.value && strikesPast.value && <span role="status">A fault strikes {IN_PAST}.</span>}
     </div>
   );
 }
