@@ -96,17 +96,22 @@ fn etcd_member_counts_from_its_join_to_its_removal() {
     let [old] = etcd_cluster("");
     let mut prompt = Prompt::open(&old.url, &[]);
     let mut running = Prompt::open(&old.url, &[]);
+    assert_eq!(prompt.ask("fill 10000")["ok"], true);
     running.ask("clients --rate 20 --mix 0/100 --for 1h");
 
-    let (new, id) = add_learner(&old, "--quota-backend-bytes 30000");
-    let refused = prompt.ask("fill 100");
+    // More than half full, but with room for what the clients write until it is measured.
+    let status = old.post("maintenance/status", &json!({}));
+    let used: u64 = status["dbSize"].as_str().unwrap().parse().unwrap();
+    let (new, id) = add_learner(&old, &format!("--quota-backend-bytes {}", used * 3 / 2));
+    let refused = prompt.ask("fill 5000");
     assert_eq!(refused["code"], "KV-E124", "{refused}");
     assert_eq!(names(&prompt.ask("nodes")), ["m0", "new"]);
     assert_eq!(running.close()[0]["stopped_by"]["code"], "KV-E124");
 
     old.post("cluster/member/remove", &json!({ "ID": id }));
     drop(new);
-    assert_eq!(prompt.ask("fill 5000")["ok"], true);
+    let filled = prompt.ask("fill 5000");
+    assert_eq!(filled["ok"], true, "{filled}");
     assert_eq!(names(&prompt.ask("nodes")), ["m0"]);
 }
 
