@@ -228,8 +228,8 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         "--trace",
         FILE,
         "reads the keys in this file, one per line and in that order, and then stops (simulator \
-         only). `-` is standard input, which `zcat` or `awk` can feed. Spaces around a key count \
-         only inside quotes",
+         only). With `--op`, it also writes and deletes. `-` is standard input, which `zcat` or \
+         `awk` can feed. Spaces around a key count only inside quotes",
     ),
     option("--key", COLUMN, "the trace is a table, and this column or JSON field has the keys"),
     option(
