@@ -301,7 +301,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
         let waiting = counted(*queue, "request");
         out.line(&format!(
-            "The busiest node was {node}: {} busy, with {waiting} queued at the end.",
+            "The busiest node was {node}: {} busy on average, with {waiting} queued at the end.",
             percent(*utilisation)
         ));
     }
